@@ -180,11 +180,6 @@ export function adviceFor(told: string): string {
     .advice;
 }
 
-/** Whether an agent's description of a process's exit blames a lack of host memory. */
-export function isOutOfMemory(told: string): boolean {
-  return Object.values(OUT_OF_MEMORY).some(({ means }) => told.includes(means));
-}
-
 /** One clause on how a process ended, with what that usually means. */
 export function describeExit(code: number | null, signal: string | null): string {
   return diagnoseExit({ code, signal }).cause;

@@ -112,6 +112,8 @@ export interface Blobs {
    * `blob-lost` if a blob cannot be found.
    */
   ensure(kernel: string, blobs: readonly Blob[], hosts: readonly string[]): Promise<void>;
+  /** Whether fetching these blobs would leave users their part of this host's disk. */
+  hasRoomFor(kernel: string, blobs: readonly Blob[]): boolean;
   /**
    * Deletes the kernel's files that are not in `keep` and were not used recently. `cellMs` is the
    * current cell's running time; its files stay, since copying them may take minutes. Resolves true

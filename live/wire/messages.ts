@@ -678,7 +678,13 @@ export type PeerMessage =
    * The answer to `offer-blobs`: the hashes that this host lacks. `far`: this host could not reach
    * any file in the offered `folder`, so hard-linking is not possible.
    */
-  | { t: 'wanted-blobs'; id: number; missing: readonly string[]; far?: boolean }
+  | {
+      t: 'wanted-blobs';
+      id: number;
+      missing: readonly string[];
+      far?: boolean;
+      spareBytes?: number | undefined;
+    }
   /** Carries one chunk of a blob in a binary frame, starting at byte `offset` of `total` bytes. */
   | { t: 'blob'; kernel: string; hash: string; offset: number; total: number }
   /**
@@ -686,7 +692,14 @@ export type PeerMessage =
    * unacknowledged at a time.
    */
   | { t: 'blob-ack'; kernel: string; hash: string; offset: number }
-  | { t: 'blob-stored'; kernel: string; hash: string; ok: boolean; message: string }
+  | {
+      t: 'blob-stored';
+      kernel: string;
+      hash: string;
+      ok: boolean;
+      message: string;
+      isFull?: boolean;
+    }
   /**
    * Requests a blob. Answered by `blob` chunks, or by `blob-stored` with ok false if it is missing.
    */

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import pLimit from 'p-limit';
 import pMap from 'p-map';
 import type { Logger } from 'pino';
@@ -12,8 +13,10 @@ import { BlobFiles, HASH } from './files.ts';
 import { type BlobSource, fetchBlob, restored } from './from-store.ts';
 import { adopt } from './hard-links.ts';
 import { BlobOffers } from './offers.ts';
+import { QuorumNeed } from './quorum-need.ts';
 import { BlobReceiver } from './receiver.ts';
 import { BlobSender, type Carry, CHUNK_BYTES, unreachable } from './sender.ts';
+import { spareDiskBytes } from './spare-disk.ts';
 
 /** The agent's limits, plus the settings that only blob transfers use. */
 export interface BlobLimits extends AgentLimits {
@@ -59,6 +62,8 @@ export class PeerBlobs implements Blobs {
   readonly #offers: BlobOffers;
   /** Hosts that could not hard-link our files, with the time at which to try again. */
   readonly #far = new Map<string, number>();
+  /** The spare disk space of other hosts, from their last answer to an offer. */
+  readonly #spareBytes = new Map<string, number | undefined>();
   readonly #fetches = new Map<string, Fetch>();
   readonly #ensuring = new Map<string, Promise<void>>();
   #closed = false;
@@ -116,8 +121,8 @@ export class PeerBlobs implements Blobs {
     if (files.length === 0) return;
     await this.#files.settle(kernel, files);
     const others = hosts.filter((host) => host !== this.#host);
-    const bytes = files.reduce((sum, each) => sum + each.bytes, 0);
-    const until = performance.now() + this.#limits.blobCopyMs + bytes / SLOW_BYTES_PER_MS;
+    const until = performance.now() + this.#limits.blobCopyMs + bytesOf(files) / SLOW_BYTES_PER_MS;
+    const need = new QuorumNeed(others.length + 1 - quorum);
     await new Promise<void>((resolve, reject) => {
       const holders = new Map(files.map(({ hash }) => [hash, 1]));
       let open = quorum > 1 ? files.length : 0;
@@ -131,12 +136,22 @@ export class PeerBlobs implements Blobs {
       if (open === 0) resolve();
       else if (others.length + 1 < quorum) reject(unreachable('', 'there are too few hosts'));
       for (const host of others)
-        void this.#bring(host, kernel, files, until, stored).then((error) => {
+        void this.#bring(host, kernel, files, until, stored, need).then((error) => {
           last = error ?? last;
           if (--working === 0 && open > 0)
             reject(last ?? unreachable(host, 'it did not store all that it was sent'));
         });
     });
+    need.met();
+  }
+
+  hasRoomFor(kernel: string, blobs: readonly Blob[]): boolean {
+    const files = filesOf(blobs);
+    if (bytesOf(files) <= CHUNK_BYTES) return true;
+    const spareBytes = spareDiskBytes(this.directory(kernel)) ?? Infinity;
+    if (bytesOf(files) <= spareBytes) return true;
+    const missing = files.filter(({ hash }) => !existsSync(this.#files.path(kernel, hash)));
+    return bytesOf(missing) <= spareBytes;
   }
 
   /**
@@ -238,6 +253,7 @@ export class PeerBlobs implements Blobs {
     files: readonly { hash: string; bytes: number }[],
     until: number,
     stored: (hash: string) => void,
+    need: QuorumNeed,
   ): Promise<NbosError | undefined> {
     let open = files;
     let last: NbosError | undefined;
@@ -248,6 +264,8 @@ export class PeerBlobs implements Blobs {
         const missing = await this.#missingThere(host, kernel, round);
         for (const { hash } of round) if (!missing.has(hash)) stored(hash);
         open = round.filter(({ hash }) => missing.has(hash));
+        const mostBytes = Math.max(CHUNK_BYTES, this.#spareBytes.get(host) ?? Infinity);
+        if (bytesOf(open) > mostBytes && !(await need.includes(host))) return undefined;
         let isAway = false;
         await pLimit(this.#limits.blobsAtOnce).map(open, async ({ hash, bytes }) => {
           if (isAway) return;
@@ -265,6 +283,7 @@ export class PeerBlobs implements Blobs {
         last = error as NbosError;
       }
       if (open.length > 0) {
+        need.doubt(host);
         if (last?.code !== 'peer-unreachable' && ++refusals === this.#limits.blobRefusals)
           return last;
         if (performance.now() + RETRY_MS > until) return last;
@@ -304,12 +323,13 @@ export class PeerBlobs implements Blobs {
     const most = links ? MOST_LINKED_AT_ONCE : MOST_OFFERED_AT_ONCE;
     for (let at = 0; at < files.length; at += most) {
       const some = files.slice(at, at + most);
-      const bytes = some.reduce((sum, each) => sum + each.bytes, 0);
+      const bytes = bytesOf(some);
       const waitMs = this.#limits.blobStallMs + (near ? bytes / SLOW_BYTES_PER_MS : 0);
       const hashes = some.map(({ hash }) => hash);
       const folder = links ? { folder: this.#files.directory(kernel) } : {};
       const lacks = await this.#offers.ask(host, { kernel, hashes, ...folder }, waitMs);
       for (const hash of lacks.missing) missing.add(hash);
+      this.#spareBytes.set(host, lacks.spareBytes);
       if (lacks.far) this.#far.set(host, performance.now() + FAR_MS);
     }
     return missing;
@@ -350,16 +370,15 @@ export class PeerBlobs implements Blobs {
       } catch (error) {
         this.#log.warn({ err: error, kernel }, 'blobs could not be linked in');
       }
-    this.#carry(from, { t: 'wanted-blobs', id, missing, far });
+    const spareBytes = missing.length > 0 ? spareDiskBytes(this.directory(kernel)) : undefined;
+    this.#carry(from, { t: 'wanted-blobs', id, missing, far, spareBytes });
     for (const hash of hashes)
       if (!missing.includes(hash)) this.#fetches.get(`${kernel}/${hash}`)?.settle('stored');
   }
 
-  #storedThere(
-    from: string,
-    { kernel, hash, ok, message }: { kernel: string; hash: string; ok: boolean; message: string },
-  ): void {
-    this.#sender.stored(from, kernel, hash, ok, message);
+  #storedThere(from: string, answer: Extract<BlobMessage, { t: 'blob-stored' }>): void {
+    const { kernel, hash, ok } = answer;
+    this.#sender.stored(from, kernel, hash, ok, answer.message, answer.isFull);
     const fetch = this.#fetches.get(`${kernel}/${hash}`);
     if (!ok && fetch?.from === from) fetch.settle('elsewhere');
   }
@@ -427,4 +446,8 @@ function filesOf(blobs: readonly Blob[]): { hash: string; bytes: number }[] {
   for (const { hash, bytes, inline } of blobs)
     if (inline === undefined && HASH.test(hash)) found.set(hash, bytes);
   return Array.from(found, ([hash, bytes]) => ({ hash, bytes }));
+}
+
+function bytesOf(files: readonly { bytes: number }[]): number {
+  return files.reduce((sum, { bytes }) => sum + bytes, 0);
 }

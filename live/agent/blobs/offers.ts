@@ -6,6 +6,8 @@ export interface Lacks {
   missing: readonly string[];
   /** True if the host could not hard-link any offered file, as when it is on another machine. */
   far?: boolean;
+  /** The most that one save should write to the host's disk. Agents before 0.6.0 leave it out. */
+  spareBytes?: number | undefined;
 }
 
 /** Asks other hosts which blobs they lack. */

@@ -124,11 +124,11 @@ export class BlobReceiver {
       this.#stored(key, arrival);
     } catch (error) {
       this.#log.error({ err: error, from, kernel, hash }, 'a blob could not be stored');
-      this.#refuse(key, arrival, (error as Error).message);
-      const { code } = error as NodeJS.ErrnoException;
+      const { code, message } = error as NodeJS.ErrnoException;
+      const isFull = code === 'ENOSPC' || code === 'EDQUOT';
+      this.#refuse(key, arrival, message, isFull || code === 'disk-full');
       // Queued, so that the partial file is gone when the free space is measured.
-      if (code === 'ENOSPC' || code === 'EDQUOT')
-        void arrival.queue(() => this.#onFull?.(kernel, total));
+      if (isFull) void arrival.queue(() => this.#onFull?.(kernel, total));
     }
   }
 
@@ -149,10 +149,10 @@ export class BlobReceiver {
     this.#onProgress(kernel, hash, true);
   }
 
-  #refuse(key: string, arrival: Arrival, message: string): void {
+  #refuse(key: string, arrival: Arrival, message: string, isFull = false): void {
     const { from, kernel, hash } = arrival;
     this.#abandon(key, arrival);
-    this.#carry(from, { t: 'blob-stored', kernel, hash, ok: false, message });
+    this.#carry(from, { t: 'blob-stored', kernel, hash, ok: false, message, isFull });
   }
 
   #abandon(key: string, arrival: Arrival): void {

@@ -92,12 +92,19 @@ export class BlobSender {
     this.#release(lane, bytes);
   }
 
-  stored(host: string, kernel: string, hash: string, ok: boolean, message: string): void {
+  stored(
+    host: string,
+    kernel: string,
+    hash: string,
+    ok: boolean,
+    message: string,
+    isFull = false,
+  ): void {
     const lane = this.#lane(host);
     const transfer = lane.active.get(`${kernel}/${hash}`);
     if (transfer === undefined) return;
     if (ok) this.#end(lane, transfer, undefined);
-    else this.#end(lane, transfer, refused(host, hash, message));
+    else this.#end(lane, transfer, isFull ? lacksDisk(host) : refused(host, hash, message));
   }
 
   /** Fails all transfers to a host whose link has ended. */
@@ -203,6 +210,10 @@ export function unreachable(host: string, why: string): NbosError {
     `host ${host} cannot be reached: ${why}`,
     'It is retried automatically; `nbos status` shows which hosts are up.',
   );
+}
+
+function lacksDisk(host: string): NbosError {
+  return new NbosError('disk-full', `the disk of host ${host} is full`, 'Free space on that host.');
 }
 
 function refused(host: string, hash: string, why: string): NbosError {

@@ -20,17 +20,17 @@ export async function exitOf(
   code: number,
   memoryMb: number,
   oom?: OomWatch,
-): Promise<string> {
+): Promise<{ exit: string; outOfMemory?: boolean }> {
   const what = 'the end of a container';
   let outOfMemory = false;
   try {
     const found = await engine.ask(what, () => container.inspect(), {
       ms: engine.limits.engineQuickMs,
     });
-    if (found.State.Status === 'removing') return REMOVED;
+    if (found.State.Status === 'removing') return { exit: REMOVED };
     outOfMemory = found.State.OOMKilled && code === 137;
   } catch (error) {
-    if (statusOf(error) === 404) return REMOVED;
+    if (statusOf(error) === 404) return { exit: REMOVED };
   }
   const words = await engine
     .ask(what, () => lastLines(container), { ms: engine.limits.engineQuickMs })
@@ -39,7 +39,7 @@ export async function exitOf(
   const found = outOfMemory ? oom?.limitHit() : undefined;
   const limit: MemoryLimit = found?.of === 'host' ? found : { of: 'container', mb: memoryMb };
   const how = diagnoseExit({ code, outOfMemory: outOfMemory && limit, words }).cause;
-  return words === '' ? how : how + LAST_WORDS + words;
+  return { exit: words === '' ? how : how + LAST_WORDS + words, outOfMemory };
 }
 
 /** The last lines that a container wrote, joined. */

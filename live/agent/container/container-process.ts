@@ -327,17 +327,17 @@ export class ContainerProcess implements StartedProcess {
     this.#isOver = true;
     if (this.#killedBy !== '') return this.#end(describeExit(code, null));
     const { engine, memoryMb } = this.#parts;
-    const exit = await exitOf(engine, this.#container, code, memoryMb, this.#oom);
+    const { exit, outOfMemory } = await exitOf(engine, this.#container, code, memoryMb, this.#oom);
     await this.#remove();
-    this.#end(exit);
+    this.#end(exit, outOfMemory);
   }
 
-  #end(exit: string): void {
+  #end(exit: string, isOutOfMemory?: boolean): void {
     if (!this.#running) return;
     this.#running = false;
     this.#output.stop();
     this.#parts.lifeline?.close();
     const { onExit } = this.#parts;
-    onExit(this.#killedBy === '' ? exit : `${this.#killedBy} (${exit})`);
+    onExit(this.#killedBy === '' ? exit : `${this.#killedBy} (${exit})`, isOutOfMemory);
   }
 }

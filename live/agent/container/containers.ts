@@ -183,9 +183,9 @@ class ContainerPlace implements KernelPlace {
 
   async start(options: ProcessOptions): Promise<ContainerProcess> {
     if (this.#isClosed) throw died('its agent ends');
-    const onExit = (exit: string): void => {
+    const onExit = (exit: string, isOutOfMemory?: boolean): void => {
       this.#started.delete(started);
-      options.onExit(exit);
+      options.onExit(exit, isOutOfMemory);
     };
     const started = this.#start({ ...options, onExit });
     this.#started.add(started);

@@ -49,7 +49,7 @@ export interface KernelOwner {
   message(channel: KernelChannel, message: JupyterMessage, parent: Parent): void;
   /** Receives iopub messages whose parent is one of the agent's own requests. */
   ownOutput(message: JupyterMessage): void;
-  exit(exit: string): void;
+  exit(exit: string, isOutOfMemory?: boolean): void;
 }
 
 /** Shortest interval for polling whether a starting kernel is listening. */
@@ -174,7 +174,7 @@ export class BareKernel {
           logBytes: limits.processLogBytes,
         },
         lacksHelper: !this.#options.python,
-        onExit: (exit) => void this.#exited(exit),
+        onExit: (exit, isOutOfMemory) => void this.#exited(exit, isOutOfMemory),
       });
       if (this.#ending) throw died('it was stopped while it started');
       const until = performance.now() + limits.processStartMs;
@@ -398,7 +398,7 @@ export class BareKernel {
     return this.#lastParent;
   }
 
-  async #exited(exit: string): Promise<void> {
+  async #exited(exit: string, isOutOfMemory?: boolean): Promise<void> {
     const until = performance.now() + MAX_DRAIN_MS;
     for (let before = -1; before !== this.#iopubCount && performance.now() < until; ) {
       before = this.#iopubCount;
@@ -409,7 +409,7 @@ export class BareKernel {
     this.#guard?.close();
     for (const { reject } of this.#waiting.takeAll()) reject(died(exit));
     this.#wake();
-    this.#owner.exit(exit);
+    this.#owner.exit(exit, isOutOfMemory);
   }
 
   /** Kills the process and its children, and removes its directory. */

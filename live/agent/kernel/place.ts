@@ -23,7 +23,7 @@ export interface ProcessOptions extends Launch {
   /** Size limit of the file that holds the process's stdout and stderr. */
   logBytes: number;
   /** Called once, with a line for the user on how the process ended. */
-  onExit: (exit: string) => void;
+  onExit: (exit: string, isOutOfMemory?: boolean) => void;
 }
 
 /** How kernel processes are started: directly on this machine, or in containers of it. */

@@ -133,7 +133,7 @@ export class ProcessRuntime implements KernelRuntime {
   readonly #owner: KernelOwner = {
     message: (channel, message, parent) => this.#message(channel, message, parent),
     ownOutput: (message) => this.#ownOutput(message),
-    exit: (exit) => this.#exited(exit),
+    exit: (exit, isOutOfMemory) => this.#exited(exit, isOutOfMemory),
   };
 
   /**
@@ -644,7 +644,7 @@ export class ProcessRuntime implements KernelRuntime {
     this.#options.events.message('iopub', { ...message, parent: this.#lastHeader });
   }
 
-  #exited(exit: string): void {
+  #exited(exit: string, isOutOfMemory?: boolean): void {
     const wasReady = this.#state === 'ready';
     this.#state = 'dead';
     this.diedRecording = this.#exchange?.isRecording ?? false;
@@ -652,7 +652,7 @@ export class ProcessRuntime implements KernelRuntime {
     this.#guard?.stop();
     this.#running?.fail(died(exit));
     // During startup, `start` reports the death by rejecting.
-    if (wasReady && !this.#stopping) this.#options.events.died(exit);
+    if (wasReady && !this.#stopping) this.#options.events.died(exit, isOutOfMemory);
   }
 
   #attend(): void {

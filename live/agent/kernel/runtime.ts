@@ -116,7 +116,7 @@ export interface KernelEvents {
   message(channel: 'shell' | 'control' | 'stdin' | 'iopub', message: JupyterMessage): void;
   /** Receives changes during a cell: a save by the user, or newly imported modules. */
   saved(delta: Delta): void;
-  died(exit: string): void;
+  died(exit: string, isOutOfMemory?: boolean): void;
   /** Resolves true once there is room for a GPU allocation. Without it, the process never asks. */
   allocationFailed?(mb: number, signal: AbortSignal): Promise<boolean>;
 }

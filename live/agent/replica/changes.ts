@@ -62,6 +62,8 @@ const SLOW_COPY_MS = 5_000;
 const COPIED_BYTES_PER_MS = 100_000;
 /** With more large changes than this on their way to other hosts, a cell waits for them. */
 const MAX_LARGE_PENDING = 3;
+/** With this many changes that full disks have refused, a cell waits until there is room. */
+const MAX_REFUSED_PENDING = 200;
 
 /**
  * Commits the changes to variables that happen before or after the end of a cell, as STATE log
@@ -166,6 +168,17 @@ export class Changes {
       (each) => table.newBytesOf(each) > budgetMs * COPIED_BYTES_PER_MS,
     );
     if (large.length === 0 || large.length > MAX_LARGE_PENDING) return undefined;
+    return this.#postponed(delta, count);
+  }
+
+  /** As `postpone`, for changes that too few hosts had the disk space to store. */
+  postponeRefused(delta: Delta, count: number): Delta | undefined {
+    const isAllowed = this.mayLag && this.#pending().length < MAX_REFUSED_PENDING;
+    return isAllowed ? this.#postponed(delta, count) : undefined;
+  }
+
+  #postponed(delta: Delta, count: number): Delta {
+    const { table } = this.#deps;
     this.#add(delta, false).postponed = 'until-end';
     const lag = lagThrough(this.lostCells === '' ? table.log : NO_PINS, count);
     const others = pinsOf(delta).filter(({ kind }) => kind !== 'lag');

@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import { workOf } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
-import { textOf } from '../../jupyter/headers.ts';
+import { bytesOf, streamNote, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type {
   AbortEntry,
@@ -52,6 +52,7 @@ export class Decider {
   readonly #deps: DeciderDependencies;
   #abandoned: StartEntry | undefined;
   #stopped = false;
+  #hasToldFull = false;
 
   constructor(deps: DeciderDependencies) {
     this.#deps = deps;
@@ -93,13 +94,23 @@ export class Decider {
     const { reply, helperError, runMs, captureMs } = result;
     const own = result.delta ?? table.unchanged(helperError);
     const from = now();
-    const mayPostpone = result.delta !== null && !result.exits && table.isInForce(start);
-    const lagging = mayPostpone ? changes.postpone(own, start.count, runMs) : undefined;
+    const mayPostpone = (): boolean =>
+      result.delta !== null && !result.exits && table.isInForce(start);
+    const lagging = mayPostpone() ? changes.postpone(own, start.count, runMs) : undefined;
     let whole = { n: 0, delta: lagging ?? own };
     if (lagging === undefined)
       await this.#untilDecided(start, async () => {
         const { n } = changes;
-        whole = { n, delta: await table.keep(changes.complete(own), group.voterHosts) };
+        try {
+          whole = { n, delta: await table.keep(changes.complete(own), group.voterHosts) };
+          this.#hasToldFull = false;
+        } catch (error) {
+          const isFull = error instanceof NbosError && error.code === 'disk-full';
+          const delta = isFull && mayPostpone() && changes.postponeRefused(own, start.count);
+          if (!delta) throw error;
+          whole = { n: 0, delta };
+          this.#tellFull(error);
+        }
       });
     const { cell, attempt, epoch } = start;
     const entry: EndEntry = {
@@ -114,6 +125,15 @@ export class Decider {
     // a later cell has started, so it never clears newer state.
     const reset: LogEntry[] = result.exits ? [{ v: 1, type: 'reset', epoch: epoch + 1 }] : [];
     await this.#propose(start, entry, ...reset);
+  }
+
+  /** Says once, under the running cell, that a full disk keeps its changes from being saved. */
+  #tellFull({ message }: NbosError): void {
+    if (this.#hasToldFull) return;
+    this.#hasToldFull = true;
+    const { kernel, table, outputs } = this.#deps;
+    const text = `NotebookOS: your latest cells are not saved: ${message}. Cells go on, but a crash or a shutdown can lose their changes. Saving resumes when there is room.\n`;
+    outputs.add(streamNote(text, bytesOf(table.log.running!.submit.header), kernel));
   }
 
   /**

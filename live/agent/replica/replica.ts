@@ -9,7 +9,7 @@ import { OpenPrompt } from '../../jupyter/open-prompt.ts';
 import { filesOf } from '../../log/delta.ts';
 import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
-import { allHeldBy } from '../../log/losses.ts';
+import { allHeldBy, shortageOf } from '../../log/losses.ts';
 import { heldBy, isPinned, keepLevelOf, lagOf, pinReason } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import { MAX_VACATE_MS } from '../../wire/gpu-memory.ts';
@@ -121,12 +121,18 @@ export class KernelReplica implements Replica, GroupMachine {
       changes: this.#changes,
       cellPhase: () => (!this.#cell ? 'none' : this.#isCellInProcess ? 'running' : 'preparing'),
       memory: options.memory,
-      makeTemporary: (niced, onDeath) =>
+      makeTemporary: (niced, onOutOfMemory) =>
         new Supervisor({
           ...supervised,
           devices: new DeviceGuard(0, undefined, log).devicesOf(kernel),
-          make: (_, events) => options.makeRuntime(table.log.meta!, niced, false, events, true),
-          tell: (event) => event.type === 'died' && onDeath(event.exit),
+          make: (_, events) => {
+            const died = (exit: string, isOutOfMemory?: boolean): void => {
+              events.died(exit);
+              if (isOutOfMemory) onOutOfMemory();
+            };
+            return options.makeRuntime(table.log.meta!, niced, false, { ...events, died }, true);
+          },
+          tell: () => undefined,
         }),
       onChange: () => this.#dead || this.#reporter.tellState(),
     });
@@ -148,6 +154,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return {
       ...this.#options,
       table,
+      hasDiskFor: (units) => blobs.hasRoomFor(this.kernel, filesOf(units)),
       replica: {
         log: () => table.log,
         held: () => this.#backlog.held,
@@ -462,7 +469,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const isIdle = this.#cell === undefined;
     if (isIdle && this.#group.node.leader !== NOBODY) this.#decider.abandonOld();
     const maySave = isIdle && this.#isExecutor && !this.#supervisor.betweenCells.isInGpuCallback;
-    this.#changes.tick(maySave, () => this.#backlog.saveInPause());
+    this.#changes.tick(maySave && this.#backlog.isSaveDue, () => this.#backlog.saveInPause());
     this.#verifier.tick();
     this.#saving.tick();
   }
@@ -724,6 +731,15 @@ export class KernelReplica implements Replica, GroupMachine {
    * Interrupts a running cell first, because killing its process would lose the unsaved cells.
    */
   async saveLast(): Promise<void> {
+    await this.#saveUnsavedCells();
+    const shortage = this.#isExecutor && this.#process.generation > 0 && shortageOf(this.#log);
+    if (!shortage) return;
+    // Log as an error: warnings do not reach the operator's terminal.
+    const about = { kernel: this.kernel, user: this.#meta.userId };
+    this.#options.log.error(about, `a kernel loses variables as its host stops: ${shortage}`);
+  }
+
+  async #saveUnsavedCells(): Promise<void> {
     const { mayLag, lostCells } = this.#changes;
     const isHeldBack = this.#process.generation > 0 && pinReason(this.#log, 'disk') !== '';
     if (this.#dead || !(isHeldBack || (mayLag && lagOf(this.#log) !== ''))) return;

@@ -84,11 +84,13 @@ export class ReplicaSaving implements Savable {
     const { kernel, table, blobs, group, log } = this.#deps;
     if (table.log.history.bytes === 0) return;
     const units = table.log.history.pastUnits().filter((unit) => !this.#fetched.has(unit));
+    const isOnlyCopy = table.log.meta?.replicas === 1;
+    if (!isOnlyCopy && !blobs.hasRoomFor(kernel, filesOf(units))) return;
     for (const unit of units) this.#fetched.add(unit);
     const fetched = blobs
       .ensure(kernel, filesOf(units), group.hosts)
       .catch((err: unknown) => log.warn({ kernel, err }, 'the undo history was not fetched'));
-    if (table.log.meta?.replicas === 1 && group.hosts.length > 1) await fetched;
+    if (isOnlyCopy && group.hosts.length > 1) await fetched;
   }
 
   dropHistory(lost: readonly string[]): Promise<void> {

@@ -2,7 +2,6 @@ import pLimit from 'p-limit';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../async/background.ts';
-import { isOutOfMemory } from '../../exit-diagnosis.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
 import { isUnnamed } from '../../log/delta.ts';
 import type { Delta } from '../../log/entries.ts';
@@ -36,7 +35,7 @@ export interface VerifierDependencies {
   /** State of this replica's cell. `preparing`: its code has not been sent to the process yet. */
   cellPhase(): 'none' | 'preparing' | 'running';
   /** Creates an unstarted process that is invisible to the gateway and to clients. */
-  makeTemporary(niced: boolean, onDeath: (exit: string) => void): Supervisor;
+  makeTemporary(niced: boolean, onOutOfMemory: () => void): Supervisor;
   onChange(): void;
 }
 
@@ -255,7 +254,7 @@ export class Verifier {
       await ticks.wait(0);
     const { state, isSpared } = process;
     if (table.log.applied < index || table.log.executor === group.member) return undefined;
-    if (state === 'resting' || state === 'dead' || process.lacksMemory()) return undefined;
+    if (state === 'resting' || state === 'dead' || process.lacksRoom()) return undefined;
     return !isUrgent && (isSpared || state === 'starting') ? undefined : process.describe(ids);
   }
 
@@ -438,9 +437,7 @@ export class Verifier {
         const grant = memory.grant(table.log.meta!.userId, mb, run.isUrgent);
         if (grant === undefined) return this.#yieldMemory(run);
         const isNiced = !run.isUrgent && !run.originals.isRequested;
-        const temporary = makeTemporary(isNiced, (exit) => {
-          if (isOutOfMemory(exit)) this.#yieldMemory(run);
-        });
+        const temporary = makeTemporary(isNiced, () => this.#yieldMemory(run));
         run.grant = grant;
         run.temporary = temporary;
         resolve(temporary);

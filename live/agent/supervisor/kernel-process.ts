@@ -34,6 +34,8 @@ export interface ProcessDependencies {
   isExecutor(): boolean;
   /** Resolves once the blob files of these units (groups of variables) are on this host. */
   ensure(units: readonly Unit[]): Promise<void>;
+  /** Whether this host has spare disk space for the blob files of these units. */
+  hasDiskFor(units: readonly Unit[]): boolean;
   tell(event: ProcessEvent): void;
 }
 
@@ -98,8 +100,8 @@ export class KernelProcess {
   readonly #spare: Spare;
   #pause: AbortController | undefined;
   #isStandby = false;
-  /** What `lacksMemory` said when the variables last changed. */
-  #awaitsMemory = false;
+  /** What `lacksRoom` said when the variables last changed. */
+  #awaitsRoom = false;
   #oneByOne = false;
   #undoRevision = -1;
   /**
@@ -160,11 +162,20 @@ export class KernelProcess {
   get isSpared(): boolean {
     const isAsked = this.#waiting.length > 0 || this.#life?.loading !== undefined;
     if (this.state !== 'behind' || isAsked) return false;
-    return this.#awaitsMemory || this.#spare.putsOff(this.#units.imports);
+    return this.#awaitsRoom || this.#spare.putsOff(this.#units.imports);
   }
 
-  /** Whether this is a standby whose host has no spare memory for the changed variables. */
-  lacksMemory(): boolean {
+  /** Whether this is a standby whose host has no spare memory or disk for the changed variables. */
+  lacksRoom(): boolean {
+    return this.#lacksDisk() || this.#lacksMemory();
+  }
+
+  #lacksDisk(): boolean {
+    const { table, hasDiskFor } = this.#deps;
+    return this.#isStandby && !hasDiskFor(this.#units.lacking(table.log.units));
+  }
+
+  #lacksMemory(): boolean {
     const { memory, table } = this.#deps;
     if (!this.#isStandby || !this.#isBehind) return false;
     const mb = this.#spare.growthMb(this.#units.lacking(table.log.units), this.#units.imports);
@@ -369,9 +380,10 @@ export class KernelProcess {
       this.#inStep(life);
       return;
     }
-    this.#awaitsMemory = this.lacksMemory();
+    this.#awaitsRoom = this.lacksRoom();
     const { isSpared } = this;
     if (isSpared) this.#tellReady(life);
+    if (isSpared && this.#lacksDisk()) return;
     life.isSyncing = true;
     this.use((runtime) =>
       isSpared ? this.#spare.fetch(this.#deps.ensure) : this.#takeOver(life, runtime),
@@ -515,9 +527,9 @@ export class KernelProcess {
   }
 
   prioritize(): void {
-    if (this.#awaitsMemory) this.changed();
+    if (this.#awaitsRoom) this.changed();
     this.#isStandby = false;
-    this.#awaitsMemory = false;
+    this.#awaitsRoom = false;
     this.#beSpare(false);
     this.#life?.runtime.prioritize();
   }

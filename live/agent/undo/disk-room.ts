@@ -2,6 +2,7 @@ import { statfsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pLimit from 'p-limit';
 import { planTrims, unnamedBudget } from '../../log/history.ts';
+import { LOG_ROOM_BYTES } from '../blobs/spare-disk.ts';
 import type { Log } from '../kernel/place.ts';
 import { orElse } from '../kernel/tree/tree.ts';
 import type { Replica } from '../ports.ts';
@@ -9,8 +10,6 @@ import type { Replica } from '../ports.ts';
 type Kernel = Pick<Replica, 'kernel' | 'unnamedBytes' | 'propose'>;
 
 const MB = 2 ** 20;
-/** A disk with less free space counts as full. The helper's LOG_ROOM_BYTES is the same. */
-const LOG_ROOM_BYTES = 8 * MB;
 /** Freed in addition, so that the next file fits too. Grows fourfold after each failure. */
 const SPARE_BYTES = 16 * MB;
 const POLL_MS = 5_000;

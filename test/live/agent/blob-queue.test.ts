@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PeerBlobs } from '../../../live/agent/blobs/blobs.ts';
-import type { Carry } from '../../../live/agent/blobs/sender.ts';
+import { type Carry, CHUNK_BYTES } from '../../../live/agent/blobs/sender.ts';
 import { eventually } from '../wire/eventually.ts';
 
 test("a kernel's file is sent while the many files of its neighbour are under way", async () => {
@@ -38,5 +38,39 @@ test("a kernel's file is sent while the many files of its neighbour are under wa
     rmSync(root, { recursive: true });
   }
 });
+
+for (const [short, away, copied] of [
+  [['h2'], '', ['h3']],
+  [['h2'], 'h3', ['h2']],
+  [['h2', 'h3'], '', ['h2', 'h3']],
+] as [string[], string, string[]][])
+  test(`with ${short} short of disk and ${away || 'none'} away, copies go to ${copied}`, async () => {
+    const root = mkdtempSync(join(tmpdir(), 'nbos-turns-'));
+    const file = { hash: '0'.repeat(64), bytes: 2 * CHUNK_BYTES, mac: '' };
+    const sentTo = new Set<string>();
+    const carry: Carry = (host, message) => {
+      if (host === away) return false;
+      if (message.t === 'blob') sentTo.add(host);
+      if (message.t !== 'offer-blobs') return true;
+      const { id, hashes: missing } = message;
+      const spareBytes = short.includes(host) ? file.bytes - 1 : file.bytes;
+      setImmediate(() => blobs.take(host, { t: 'wanted-blobs', id, missing, spareBytes }, []));
+      return true;
+    };
+    const blobs = new PeerBlobs('h1', root, carry, pino({ level: 'silent' }), { link: false });
+    try {
+      await blobs.prepare('k');
+      writeFileSync(join(blobs.directory('k'), file.hash), Buffer.alloc(file.bytes, 1));
+      const done = blobs.replicate('k', [file], ['h1', 'h2', 'h3'], 2);
+      await eventually(() => copied.every((host) => sentTo.has(host)));
+      const stored = { kernel: 'k', hash: file.hash, ok: true, message: '' };
+      blobs.take(copied[0]!, { t: 'blob-stored', ...stored }, []);
+      await done;
+      assert.equal([...sentTo].sort(), copied);
+    } finally {
+      blobs.close();
+      rmSync(root, { recursive: true });
+    }
+  });
 
 test.run();

@@ -67,6 +67,16 @@ class Pair {
     assert.is((await this.#clients[1].run(code)).reply['status'], 'ok');
   }
 
+  /** Writes a file on the site's disk, and deletes it in the next cell. Returns whether it fitted. */
+  async checkpoint(disk: string, mb: number): Promise<boolean> {
+    const path = JSON.stringify(join(disk, 'work', 'checkpoint'));
+    const { reply } = await this.#ours(`with open(${path}, 'wb', 0) as _file:
+    for _ in range(${mb}): _file.write(b'x' * (1 << 20))`);
+    assert.ok(reply['status'] === 'ok' || reply['ename'] === 'OSError', String(reply['evalue']));
+    assert.is((await this.#ours(`del _file; os.remove(${path})`)).reply['status'], 'ok');
+    return reply['status'] === 'ok';
+  }
+
   async compare(isRepaired: boolean): Promise<void> {
     const both = [await this.#ours(PROBE_CELL), await this.#clients[1].run(PROBE_CELL)];
     const [ours, plain] = both.map(({ text }) => JSON.parse(/^\[.*\]$/m.exec(text)![0]));
@@ -131,7 +141,10 @@ async function perform(
   else if (step.is === 'fill disk') neighbour!.fillDisk();
   else if (step.is === 'fill memory') await neighbour!.fillMemory();
   else if (step.is === 'make room') await neighbour!.leave();
-  else await pair.compare(false);
+  else if (step.is === 'checkpoint') {
+    const hasFitted = await pair.checkpoint(neighbour!.disk, step.mb);
+    if (!neighbour!.hasFilledDisk) assert.is(hasFitted, step.fits, `whether ${step.mb} MB fit`);
+  } else await pair.compare(false);
   assert.equal(filesIn(folders[0]!), filesIn(folders[1]!), `the files after ${step.name}`);
 }
 

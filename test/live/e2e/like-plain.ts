@@ -6,6 +6,7 @@ import seedrandom from 'seedrandom';
 
 export type Step = { readonly name: string } & (
   | { readonly is: 'cell'; readonly code: string }
+  | { readonly is: 'checkpoint'; readonly mb: number; readonly fits: boolean }
   | { readonly is: 'change'; make(folder: string): void }
   | { readonly is: 'hibernate' | 'crash' | 'compare' | 'fill disk' | 'fill memory' | 'make room' }
 );
@@ -172,6 +173,8 @@ export function tightDayOf(seed: number) {
     cell(`table[-1] += ${n}`),
     cell(`rows = None; rows = [f'{n + ${n}:0960}' for n in range(${rowsMb} << 10)]`),
     cell("if 'nbos' in sys.modules: sys.modules['nbos'].verify()"),
+    { is: 'checkpoint', name: 'write a checkpoint', mb: Math.floor(diskMb / 4), fits: true },
+    { is: 'checkpoint', name: 'write too large a checkpoint', mb: 2 * diskMb, fits: false },
     ...(['fill disk', 'fill memory', 'make room'] as const).map((is) => ({ is, name: is })),
   ];
   const steps = stepsOf(seed).flatMap((step) => {

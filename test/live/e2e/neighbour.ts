@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { rmSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
 import { fill, type SmallMachine } from './small-machine.ts';
@@ -23,6 +23,14 @@ export class Neighbour {
 
   get #file(): string {
     return join(this.#machine.disk, 'filler');
+  }
+
+  get disk(): string {
+    return this.#machine.disk;
+  }
+
+  get hasFilledDisk(): boolean {
+    return existsSync(this.#file);
   }
 
   /** Fills the disk from outside the cgroup, so that the file takes none of its memory. */

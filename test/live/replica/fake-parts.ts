@@ -187,7 +187,13 @@ export class FakeBlobs implements Blobs {
     await new Promise<void>((resolve) => world.after(isNew ? this.#host.copyMs : 5, resolve));
     const reached = hosts.filter((host) => host === name || world.connected(name, host));
     if (reached.length < quorum) throw new NbosError('peer-unreachable', 'too few hosts');
-    for (const host of reached) for (const { hash } of blobs) world.host(host).blobs.add(hash);
+    const roomy = reached.filter((host) => host === name || !world.host(host).lacksDisk);
+    if (roomy.length < quorum) throw new NbosError('disk-full', 'the disk of a host is full');
+    for (const host of roomy) for (const { hash } of blobs) world.host(host).blobs.add(hash);
+  }
+
+  hasRoomFor(_kernel: string, blobs: Parameters<Blobs['ensure']>[1]): boolean {
+    return !this.#host.lacksDisk || blobs.every(({ hash }) => this.#host.blobs.has(hash));
   }
 
   async ensure(_kernel: string, blobs: Parameters<Blobs['ensure']>[1]): Promise<void> {

@@ -229,11 +229,11 @@ export class FakePython implements KernelRuntime {
   }
 
   /** Ends by itself, as when killed from outside. */
-  die(exit: string): void {
+  die(exit: string, isOutOfMemory = false): void {
     if (this.state === 'dead') return;
     this.state = 'dead';
     this.#fail?.(new Error(exit));
-    this.#events.died(exit);
+    this.#events.died(exit, isOutOfMemory);
   }
 
   async stop(): Promise<void> {

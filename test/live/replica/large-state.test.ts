@@ -58,4 +58,27 @@ test('a standby without spare memory loads the variables only for a cell', async
   assert.equal(variablesOn(world, 'h2'), { table: HUGE, x: 1 });
 });
 
+test('a standby without spare disk fetches the variables only for a cell', async () => {
+  const world = await started();
+  world.host('h2').lacksDisk = true;
+  await runCell(world, 0, `table=${HUGE}`, 1);
+  await world.run(2_000);
+  assert.equal([world.host('h2').blobs.size, variablesOn(world, 'h3')], [0, { table: HUGE }]);
+  await runCell(world, 1, 'x=1', 2);
+  assert.equal(variablesOn(world, 'h2'), { table: HUGE, x: 1 });
+});
+
+test('cells are answered while the other disks are full, and saving resumes', async () => {
+  const world = await started();
+  for (const host of ['h2', 'h3']) world.host(host).lacksDisk = true;
+  await runCell(world, 0, `table=${HUGE}`, 1);
+  await world.run(2 * REPLICA_LIMITS.maxLagMs);
+  assert.is((await runCell(world, 1, 'x=1', 1, 5_000))?.type, 'end');
+  await world.run(1_000);
+  assert.is(lagOn(world, 'h2'), 'cells 1 to 2');
+  world.host('h2').lacksDisk = false;
+  await world.run(64 * REPLICA_LIMITS.collectEveryMs);
+  assert.equal([lagOn(world, 'h2'), variablesOn(world, 'h2')], ['', { table: HUGE, x: 1 }]);
+});
+
 test.run();

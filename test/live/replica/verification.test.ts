@@ -1,7 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
-import { diagnoseExit } from '../../../live/exit-diagnosis.ts';
 import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 import { notices, runCell } from './driver.ts';
@@ -211,7 +210,7 @@ test('a temporary process that Linux kills is not restarted, and blames no varia
   describes = () => new Promise(() => undefined);
   await runCell(world, 0, 'x=1', 1);
   await world.run(15_000);
-  made.get('h1')![1]!.die(diagnoseExit({ code: 137, outOfMemory: true }).cause);
+  made.get('h1')![1]!.die('exit code 137', true);
   await world.run(1_000);
   assert.equal([told().verification, told().verificationLacksMemory], ['pending', true]);
   assert.equal(

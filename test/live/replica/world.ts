@@ -247,6 +247,8 @@ export class Host {
 
   /** How long a new blob takes to reach the other hosts. */
   copyMs = 5;
+  /** Whether the host's disk takes no blob from others, unless it fetches one. */
+  lacksDisk = false;
   readonly ram = { totalMb: 10_000, availableMb: 10_000 };
 
   #options(): Parameters<typeof reopenReplica>[0] {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { NbosError } from '../../../../core/errors.ts';
 import { succeeds } from '../../../async/succeeds.ts';
 import { isOverWithin } from '../../../async/within.ts';
-import { diagnoseExit, LAST_WORDS } from '../../../exit-diagnosis.ts';
+import { diagnoseExit, type Exit, LAST_WORDS } from '../../../exit-diagnosis.ts';
 import { writeWhole } from '../../../files/write-whole.ts';
 import { CpuShare, SHARES } from '../cpu-share.ts';
 import { compiledCache } from '../injection.ts';
@@ -80,12 +80,18 @@ export class KernelProcess implements StartedProcess {
     this.pid = tree.pid;
     this.#share = new CpuShare(this.pid, () => this.running);
     this.#oom = new OomWatch(this.pid);
-    this.#gone = tree.exited.then(async (how) => {
+    this.#gone = tree.exited.then(async ([code, signal]) => {
       this.#running = false;
       options.group?.remove(tree);
-      const [exit] = await Promise.all([this.#describe(...how), endTree(tree)]);
+      // A wrapper script reports its child's SIGKILL as exit code 137.
+      const isKilled = this.#killedBy === '' && (signal === 'SIGKILL' || code === 137);
+      const outOfMemory = (isKilled && this.#oom.limitHit()) || false;
+      const [exit] = await Promise.all([
+        this.#describe({ code, signal, outOfMemory }),
+        endTree(tree),
+      ]);
       this.#exit = exit;
-      options.onExit(exit);
+      options.onExit(exit, outOfMemory !== false);
       return exit;
     });
   }
@@ -273,12 +279,9 @@ export class KernelProcess implements StartedProcess {
     return this.#files.folders(blobs);
   }
 
-  async #describe(code: number | null, signal: NodeJS.Signals | null): Promise<string> {
-    // A wrapper script reports its child's SIGKILL as exit code 137.
-    const isKilled = this.#killedBy === '' && (signal === 'SIGKILL' || code === 137);
-    const outOfMemory = (isKilled && this.#oom.limitHit()) || false;
+  async #describe(exit: Exit): Promise<string> {
     const tail = await logTail(join(this.#options.directory, 'kernel.log'));
-    const how = diagnoseExit({ code, signal, outOfMemory }).cause;
+    const how = diagnoseExit(exit).cause;
     if (this.#killedBy !== '') return `${this.#killedBy} (${how})`;
     return tail === '' ? how : how + LAST_WORDS + tail;
   }

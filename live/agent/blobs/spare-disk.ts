@@ -1,0 +1,21 @@
+import { statfsSync } from 'node:fs';
+import { orElse } from '../kernel/tree/tree.ts';
+
+// How much disk a save may take. The Python helper's room.py applies the same rule to its own writes.
+
+/** The disk space that saved variables always leave to the logs. */
+export const LOG_ROOM_BYTES = 8 * 2 ** 20;
+/** Saving leaves users this share of the disk, up to a limit. */
+const USERS_DISK_SHARE = 1 / 3;
+const MAX_USERS_DISK_BYTES = 10 * 2 ** 30;
+/** On a fuller disk, one save may still take this share of the free space. */
+const SMALL_SAVE_SHARE = 1 / 20;
+
+/** The bytes that one save may write to the directory's disk; undefined if it reports no size. */
+export function spareDiskBytes(folder: string): number | undefined {
+  const disk = orElse(() => statfsSync(folder), undefined);
+  if (!disk?.blocks) return undefined;
+  const free = disk.bavail * disk.bsize;
+  const forUsers = Math.min(disk.blocks * disk.bsize * USERS_DISK_SHARE, MAX_USERS_DISK_BYTES);
+  return Math.floor(Math.max(0, free - forUsers, (free - LOG_ROOM_BYTES) * SMALL_SAVE_SHARE));
+}
