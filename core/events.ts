@@ -1,3 +1,4 @@
+import type { HostType } from './config/options.ts';
 import type { GpuWork, KeptGpus, ProcessFacts } from './gpus/kept.ts';
 import type { JobFacts } from './job-facts.ts';
 import type { GpuMemory, Repeat } from './state/gpu.ts';
@@ -43,6 +44,7 @@ export type Event =
   | SessionReset
   | KernelStored
   | KernelAway
+  | KernelResized
   | ReplicaAdopted
   | PrewarmedTaken
   | ExecutionYielded
@@ -64,6 +66,25 @@ export type EventKind = Event['kind'];
 export interface ClusterStarted {
   kind: 'cluster-started';
   at: number;
+  /** absent in the simulator, and in journals from before 0.6.0 */
+  site?: Site;
+}
+/** Facts about a live site, whose hosts join by themselves and say what they have. */
+export interface Site {
+  /** the number of hosts that have joined before, which a fixed cluster expects again */
+  readonly knownHosts: number;
+  /** whether a host may be requested, or kept, only for standby replicas */
+  readonly rentsForStandbys: boolean;
+}
+/** Changes the number of a kernel's replicas. Ignored while one of them migrates. */
+export interface KernelResized {
+  kind: 'kernel-resized';
+  at: number;
+  session: number;
+  /** more than the kernel has, or 1 */
+  replicas: number;
+  /** the container that stays when the kernel shrinks; -1 for none */
+  keeps: number;
 }
 export interface HostUp {
   kind: 'host-up';
@@ -71,6 +92,10 @@ export interface HostUp {
   host: number;
   /** The host gets no work until `host-suspected` says so, because it may be running cells. */
   isSuspect?: true;
+  /** what the host really has; it replaces the type that was requested */
+  described?: HostType;
+  /** The host belongs to the site, so the autoscaler never releases it. */
+  isOwn?: true;
 }
 /** A provisioned host will never come up. */
 export interface HostFailed {
@@ -106,6 +131,8 @@ export interface HostSuspected {
 export interface HostOffered {
   kind: 'host-offered';
   at: number;
+  /** The host runs already, so neither a backoff nor the limit of a host type applies. */
+  isRunning?: true;
 }
 /**
  * An operator takes a host out of service, or (`on` false) back into it. It gets no new work from
@@ -197,6 +224,8 @@ export interface CellSubmitted {
    */
   isJob?: boolean;
   job?: JobFacts | undefined;
+  /** the GPUs that suit this cell (see `state/gpu-types.ts`); default: those of its session */
+  gpuType?: string;
   /** the cell must not share a GPU */
   wholeGpus?: boolean | undefined;
   /** set if the same code has failed on a shared GPU before */

@@ -12,7 +12,7 @@ import { setPrompt } from './fair-share/prompts.ts';
 import { armTurnTimer, setShare } from './fair-share/ranks.ts';
 import { noteKept } from './gpus/processes.ts';
 import { couldEverFit } from './hosts/admission.ts';
-import { provision } from './hosts/demand.ts';
+import { expectHost, provision } from './hosts/demand.ts';
 import { countFailedStart } from './hosts/failing.ts';
 import {
   hostFailed,
@@ -23,6 +23,7 @@ import {
   suspectHost,
 } from './hosts/lifecycle.ts';
 import { poolContainerStarted } from './hosts/pool.ts';
+import { openSite } from './hosts/site.ts';
 import { checkInvariants } from './invariants.ts';
 import { setAway } from './kernels/away.ts';
 import { requestDrain } from './kernels/drains.ts';
@@ -36,6 +37,7 @@ import {
   retryStart,
   startSucceeded,
 } from './kernels/replicas.ts';
+import { resizeKernel } from './kernels/resizing.ts';
 import { beginRound, emptyForLong } from './kernels/scaling.ts';
 import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
@@ -57,19 +59,21 @@ type Handlers = { readonly [K in EventKind]: (state: State, event: EventOf<K>) =
  * about which `settle` must then decide.
  */
 const HANDLERS: Handlers = {
-  'cluster-started': (state) => {
-    for (let count = 0; count < state.bounds.initial; count++) provision(state, ZERO, '');
+  'cluster-started': (state, { site }) => {
+    if (site !== undefined) openSite(state, site);
+    for (let count = 0; count < state.bounds.initial; count++) expectHost(state);
   },
-  'host-up': (state, { host, isSuspect }) => {
-    hostUp(state, host);
-    if (isSuspect) suspectHost(state, host, true);
+  'host-up': (state, event) => {
+    hostUp(state, event);
+    if (event.isSuspect) suspectHost(state, event.host, true);
   },
   'host-failed': (state, { host }) => hostFailed(state, host),
   'host-released': (state, { host }) => hostReleased(state, host),
   'host-lost': (state, { host }) => hostLost(state, host),
   'host-suspected': (state, { host, on }) => suspectHost(state, host, on),
-  'host-offered': (state) => {
-    provision(state, ZERO, '');
+  'host-offered': (state, { isRunning }) => {
+    if (isRunning) expectHost(state);
+    else provision(state, ZERO, '');
   },
   'drain-requested': (state, event) => requestDrain(state, event),
   'device-excluded': (state, event) => deviceExcluded(state, event),
@@ -117,6 +121,7 @@ const HANDLERS: Handlers = {
   'session-adopted': (state, event) => adoptSession(state, event),
   'replica-adopted': (state, event) => adoptReturned(state, event),
   'kernel-away': (state, event) => setAway(state, event),
+  'kernel-resized': (state, event) => resizeKernel(state, event),
   'execution-adopted': (state, event) => adoptExecution(state, event),
   'execution-failed': (state, event) => failed(state, event),
   'cell-cancelled': (state, { session, cell }) => cancel(state, session, cell),

@@ -9,6 +9,8 @@ interface Behaviour {
   readonly sharesGpus: boolean;
   /** whether each start chooses the policy for the site's hosts, or only the first start */
   readonly reviewsPolicy: boolean;
+  /** whether `auto` also shares the GPUs of a site that rents machines */
+  readonly sharesWhileRenting: boolean;
   readonly takeGpus: 'always' | 'auto';
   readonly refusesOpenNetworks: boolean;
   readonly sendsOptionsToHosts: boolean;
@@ -35,6 +37,7 @@ const FIRST: Behaviour = {
   policy: 'notebookos',
   sharesGpus: false,
   reviewsPolicy: false,
+  sharesWhileRenting: false,
   takeGpus: 'always',
   refusesOpenNetworks: false,
   sendsOptionsToHosts: false,
@@ -66,6 +69,7 @@ const CHANGES = {
   '0.6.0': {
     behaviour: {
       reviewsPolicy: [true, 'the policy is chosen again when the site gains GPUs or stops renting'],
+      sharesWhileRenting: [true, 'a site that rents machines shares its GPUs too'],
       sendsOptionsToHosts: [true, "hosts that join use the gateway's options and defaults"],
     },
     limits: {
@@ -77,6 +81,8 @@ const CHANGES = {
       lagReplicas: [5, 'large state is replicated late, so a lost host can lose the last cells'],
       gpuSyncMb: [NO_GPU_SYNC_LIMIT_MB, 'GPU state is saved by the same rule as other state'],
       slowSaveMs: [5_000, 'after short cells, a slow save waits for an idle minute'],
+      usesAllGpus: [1, 'a host that joins lends all its GPUs, without gpusPerHost'],
+      rentsForStandbys: [0, 'no machine is rented only for standby replicas'],
       jobsShareGpus: [1, 'terminals, and jobs without --gpus, share a GPU like cells'],
     },
   },

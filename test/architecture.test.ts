@@ -240,6 +240,7 @@ const LIFECYCLE = 'live/gateway/kernels/lifecycle/';
 
 /** Files outside the state machine whose pure functions and constants it uses. */
 const PURE_HELPERS = [
+  /^core\/(backoff|kernels\/resizing)\.ts$/,
   /^(core\/errors|live\/(exit-diagnosis|log\/(entries|grace-period|losses|pins|summaries)|gateway\/(limits|kernels\/(request|wake-request))))\.ts$/,
   /^core\/state\/(must-stay|resources|room-to-adopt|session)\.ts$/,
   /\/(api\/job-types|kernels\/cell)\.ts$/,

@@ -62,7 +62,13 @@ export async function loadRecorded(given: Arguments, from: string | undefined): 
     printNote(given, `latencies are fitted to the recorded cells alone, because ${why}`);
   const samples = why === '' ? stepSamples(longest) : samplesOfRecord(historyOf(longest));
   const fitted = fittedLatencies(samples);
-  return { trace, config: { ...sizesOf(longest.config), ...fitted, loop, oversize: 'drop' } };
+  // A site whose hosts describe themselves has no `gpusPerHost`.
+  const sizes = histories.flatMap(({ hosts }) => hosts.map(({ gpuMillis }) => gpuMillis / 1000));
+  const gpusPerHost = sizes.reduce((a, b) => Math.max(a, b), longest.config.gpusPerHost ?? 0);
+  return {
+    trace,
+    config: { ...sizesOf({ ...longest.config, gpusPerHost }), ...fitted, loop, oversize: 'drop' },
+  };
 }
 
 /**

@@ -20,7 +20,7 @@ import type { State } from '../state/state.ts';
  */
 export class HostWindow implements ExecutorView {
   readonly id: number;
-  readonly gpuMillis: number;
+  gpuMillis: number;
   state: ExecutorView['state'] = 'starting';
   idleGpuMillis = 0;
   subscriptionRatio = 0;
@@ -53,6 +53,7 @@ export class HostWindow implements ExecutorView {
     this.idleGpuMillis = host.idle.gpuMillis - (isPending ? host.nominated.gpuMillis : 0);
     this.subscriptionRatio = ratioWith(this.schedulerState, host, ZERO);
     this.upAtMs = host.upAt;
+    this.gpuMillis = host.spec.gpuMillis;
     return this;
   }
 

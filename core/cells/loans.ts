@@ -83,7 +83,7 @@ function wholeGpus(state: State, session: Session, cell: Execution): Prospect {
   }
   const { host: id, container } = session.replicas[replica]!;
   const host = state.hosts[id]!;
-  const devices = home?.devices ?? chooseGpus(state, host, container, cell.need.gpuMillis);
+  const devices = home?.devices ?? chooseGpus(state, host, container, cell);
   return { loan: { replica, host, devices } };
 }
 

@@ -4,7 +4,7 @@ import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../h
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostClaimed } from '../hosts/subscription.ts';
-import { startMove } from '../kernels/moves.ts';
+import { startMove, drainTarget, whyStuck } from '../kernels/moves.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { allocate, bind } from '../state/ledger.ts';
@@ -17,6 +17,7 @@ import { serveGang } from './gang.ts';
 import { lend, prospectOf } from './loans.ts';
 import { beginRun } from './run.ts';
 import { resume } from './suspension.ts';
+import { allowedGpus } from '../state/gpu-types.ts';
 
 /**
  * Makes one attempt to bind GPUs to an execution, on its kernel or in a container of its own.
@@ -41,10 +42,29 @@ export function serve(
     beginRun(state, session, execution, 0, state.containers.get(replica.container)!);
     return 'served';
   }
+  if (execution.gpuType !== session.gpuType && movesToItsType(state, session, execution))
+    return 'blocked-self';
   const served = serveOnKernel(state, session, execution, only, group);
   // A cell of the same size may still fit on a shared GPU.
   const mayOthersFit = state.sharesGpus && execution.need.gpuMillis <= 1000;
   return served === 'blocked-class' && mayOthersFit ? 'blocked-self' : served;
+}
+
+/**
+ * Moves a replica to a host with the cell's type of GPU, if the kernel has none there. Unlike
+ * `migrate`, this needs no idle GPU: once there, the cell shares one or waits for its turn.
+ */
+function movesToItsType(state: State, session: Session, execution: Execution): boolean {
+  const suits = (host: Host | undefined): boolean =>
+    host?.state === 'up' && allowedGpus(state, host, execution) !== 0;
+  if (execution.need.gpuMillis === 0 || session.pinned || !canBeginMove(state, session)) return false;
+  if (session.replicas.some(({ host }) => suits(state.hosts[host]))) return false;
+  const replica = replicaToMove(state, session);
+  const from = state.hosts[session.replicas[replica]!.host];
+  if (from === undefined || whyStuck(state, session, replica) !== '') return false;
+  const target = drainTarget(state, from, session, suits);
+  if (target !== undefined) startMove(state, session, replica, target, null);
+  return target !== undefined;
 }
 
 /** Starts or resumes the cell on GPUs that are lent to it, or moves its kernel to idle GPUs. */
@@ -110,7 +130,7 @@ function migrate(
   }
   const target = askTarget(state, session, 'cell', accept) ?? found;
   const replica = replicaToMove(state, session);
-  allocate(state, execution, target, chooseGpus(state, target, -1, need.gpuMillis));
+  allocate(state, execution, target, chooseGpus(state, target, -1, execution));
   enterStep(execution, STEP.container_start, state.now);
   execution.state = 'container-wait';
   execution.container = -1;

@@ -27,7 +27,7 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.session = event.session;
   execution.cell = event.cell;
   execution.need = state.policy.dynamicRequests ? event.need : session.need;
-  execution.gpuType = session.gpuType;
+  execution.gpuType = event.gpuType ?? session.gpuType;
   execution.submittedAt = event.submittedAt;
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;

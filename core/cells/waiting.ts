@@ -9,6 +9,7 @@ import {
   reserveForExecution,
 } from '../hosts/reservations.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import { isOfGpuType } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
 import { markFleet } from '../state/marks.ts';
 import { fitsIn, maxOf } from '../state/resources.ts';
@@ -137,7 +138,7 @@ export function endVainReservation(state: State, host: Host): void {
 /** Whether the host could serve the execution once enough of it is idle. */
 function couldSuit(state: State, host: Host, execution: Execution): boolean {
   if (!fitsIn(execution.need, host.spec)) return false;
-  if (execution.gpuType !== '' && execution.gpuType !== host.gpuType) return false;
+  if (!isOfGpuType(state, host, execution)) return false;
   if (!state.keepsKernels) return true;
   const session = state.sessions[execution.session]!;
   const stuck = stuckGpus(host, session.id);

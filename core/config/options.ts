@@ -16,6 +16,8 @@ export interface HostType {
   readonly vramMb: number;
   /** the memory of each GPU, for a host whose shared GPUs differ */
   readonly gpuSizesMb?: readonly number[] | undefined;
+  /** the name of each GPU, such as "NVIDIA L4"; only a live site's scheduler sets it */
+  readonly gpuModels?: readonly string[] | undefined;
   /** GPU model that sessions can ask for; '' matches only sessions that ask for none */
   readonly gpuType: string;
   /**

@@ -9,6 +9,7 @@ import { couldHold } from '../hosts/admission.ts';
 import { exceedsLimit } from '../hosts/subscription.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, processIn } from '../state/gpu.ts';
+import { ANY_GPU, allowedGpus, hasAllowedGpus } from '../state/gpu-types.ts';
 import {
   type Allocations,
   countBits,
@@ -229,14 +230,29 @@ function optionAt(
   target: Target,
   least: Consent,
 ): Option | undefined {
+  const allowed =
+    claimant.state === 'suspended' ? ANY_GPU : allowedGpus(state, target.host, claimant);
+  if (allowed === 0 || (target.cards & ~allowed) !== 0) return undefined;
   const runs = state.runs!.on(target.host.id);
   // The usual case for a suspended cell: the cell that has one of its GPUs may keep it.
   for (const each of runs) {
     if ((each.devices & target.cards) === 0 || !holdsGpus(each)) continue;
     if (verdictFor(state, each, claimant, least) === 'never') return undefined;
   }
-  const found = fewestVictims(state, claimant, runs, least, (victims) =>
-    fitsWithout(claimant, target, victims),
+  const found = fewestVictims(
+    state,
+    claimant,
+    runs,
+    least,
+    (victims) =>
+      fitsWithout(claimant, target, victims) &&
+      (allowed === ANY_GPU ||
+        hasAllowedGpus(
+          state,
+          target.host,
+          claimant,
+          leftWithout(claimant, target.host, victims).freeDevices,
+        )),
   );
   if (found === undefined) return undefined;
   const { host, cards, effort } = target;

@@ -1,5 +1,6 @@
 import type { Execution } from '../state/execution.ts';
 import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import { countBits, type Host } from '../state/host.ts';
 import { holdDevices } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
@@ -57,8 +58,10 @@ export function isMovable({ config }: State, proc: TrackedProcess, gpuMillis: nu
  * ones, else those whose processes have been idle longest. Returns 0 to let `allocateOn` choose.
  * Also releases the GPUs held for this process, so that the cell can lease them.
  */
-export function chooseGpus(state: State, host: Host, container: number, gpuMillis: number) {
+export function chooseGpus(state: State, host: Host, container: number, cell: Execution) {
+  const { gpuMillis } = cell.need;
   if (!state.keepsGpus || gpuMillis === 0) return 0;
+  const allowed = allowedGpus(state, host, cell);
   const own = processIn(host, container);
   if (own !== undefined && own.held !== 0) {
     // Free the GPUs booked for this process, including any that are booked for another immovable
@@ -70,16 +73,21 @@ export function chooseGpus(state: State, host: Host, container: number, gpuMilli
   const count = gpusFor(gpuMillis);
   if (suits(own, gpuMillis) && takenGpus(host, own, gpuMillis) === 0) {
     const gpus = bitsOf(own.cards, count);
-    if (((own.state === 'parked' ? own.devices : gpus) & host.heldDevices) === 0) return gpus;
+    const isHeld = ((own.state === 'parked' ? own.devices : gpus) & host.heldDevices) !== 0;
+    if (!isHeld && (gpus & ~allowed) === 0) return gpus;
   }
-  if (gpuMillis < 1000 && host.sharedMillis.some((used) => used > 0 && used + gpuMillis <= 1000))
+  if (
+    gpuMillis < 1000 &&
+    allowed === ANY_GPU &&
+    host.sharedMillis.some((used) => used > 0 && used + gpuMillis <= 1000)
+  )
     return 0;
   if (countBits(host.freeDevices) === count) return host.freeDevices;
   const { effort, turn } = survey(host.spec.gpuMillis / 1000, host.processes, (proc) => {
     if (proc === own || !hasCuda(proc)) return 'stays';
     return proc.isBusy ? undefined : wayOut(proc, displaced(state, host, proc) !== undefined);
   });
-  const free = devicesIn(host.freeDevices);
+  const free = devicesIn(host.freeDevices & allowed);
   const awaited = state.isFairShare ? awaitedGpus(state, host) : 0;
   const isAwaited = (gpu: number): number => (awaited >>> gpu) & 1;
   const isSmall = (gpu: number): number => Number(state.lendsMemory && isSmallGpu(host, gpu));
@@ -116,7 +124,7 @@ export function awaitedGpus(state: State, host: Host): number {
 export function chooseAgain(state: State, host: Host, execution: Execution): boolean {
   if (!state.keepsGpus || execution.devices === 0) return true;
   host.freeDevices |= execution.devices;
-  execution.devices = chooseGpus(state, host, execution.container, execution.need.gpuMillis);
+  execution.devices = chooseGpus(state, host, execution.container, execution);
   host.freeDevices &= ~execution.devices;
   markHost(state, host.id);
   return !host.processes.some(

@@ -1,5 +1,6 @@
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, isOnGpu, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { allowedGpus, hasAllowedGpus } from '../state/gpu-types.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
 import { canAllocate } from '../state/ledger.ts';
 import { mustStay } from '../state/must-stay.ts';
@@ -21,6 +22,7 @@ export function hasRoomFor(state: State, replica: Replica, execution: Execution)
   const host = state.hosts[replica.host]!;
   const isOpen = host.state === 'up' || blocksDrain(state, execution, replica);
   const proc = host.heldDevices === 0 ? undefined : processIn(host, replica.container);
+  if (!hasAllowedGpus(state, host, execution, host.freeDevices | (proc?.held ?? 0))) return false;
   if (proc === undefined || proc.held === 0) return canAllocate(state, host, need, id, isOpen);
   const lacking = Math.max(0, gpusFor(need.gpuMillis) - countBits(proc.held));
   const rest = { ...need, gpuMillis: 1000 * lacking };
@@ -56,7 +58,8 @@ export function homeOf(state: State, session: Session, execution: Execution) {
   const proc = processIn(host, replica.container);
   const { need, id } = execution;
   if (proc === undefined || need.gpuMillis === 0) return;
-  const isFree = (host.freeDevices & proc.devices) === proc.devices;
+  const isFree =
+    (host.freeDevices & allowedGpus(state, host, execution) & proc.devices) === proc.devices;
   const fits = isFree && proc.cards.length * 1000 === need.gpuMillis;
   return fits && canAllocate(state, host, need, id) ? proc : undefined;
 }
@@ -138,6 +141,7 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
   const proc = shutOut(state, replica, execution.need.gpuMillis);
   const host = state.hosts[replica.host]!;
   if (proc === undefined || host.state !== 'up' || host.isSuspect) return 0;
+  if (!hasAllowedGpus(state, host, execution, proc.devices)) return 0;
   if ((execution.yielded & (1 << session.lastReplica)) !== 0) return 0;
   const { config } = state;
   if (!proc.canRestart) return config.pinnedCardWaitMs;

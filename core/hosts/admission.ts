@@ -1,6 +1,7 @@
 import type { HostType } from '../config/options.ts';
 import type { Refusal } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
+import { hasAllowedGpus, hasGpuType, isOfGpuType } from '../state/gpu-types.ts';
 import { devicesServe, type Host } from '../state/host.ts';
 import { canAllocate, isReservedAgainst } from '../state/ledger.ts';
 import type { PlacementRequest } from '../state/placement.ts';
@@ -21,12 +22,11 @@ export function holdsReplica(session: Session, host: number): boolean {
 
 /** Whether the host could take a replica of the session, if enough of it were free. */
 export function couldHold(state: State, host: Host, session: Session): boolean {
-  const { need, gpuType } = session;
   return (
     host.state === 'up' &&
     !host.isSuspect &&
-    fitsIn(need, host.spec) &&
-    (gpuType === '' || gpuType === host.gpuType) &&
+    fitsIn(session.need, host.spec) &&
+    isOfGpuType(state, host, session) &&
     !isBarredFrom(state, host, session)
   );
 }
@@ -61,6 +61,7 @@ export function admitsMigration(
 ): boolean {
   return (
     canAllocate(state, host, execution.need, execution.id) &&
+    hasAllowedGpus(state, host, execution, host.freeDevices) &&
     couldHold(state, host, session) &&
     !exceedsLimit(state, host, session)
   );
@@ -75,18 +76,24 @@ export function admitsExecution(
 ): boolean {
   return (
     canAllocate(state, host, execution.need, execution.id) &&
-    (execution.gpuType === '' || execution.gpuType === host.gpuType) &&
+    isOfGpuType(state, host, execution) &&
     !awaitsRetry(state, host, session)
   );
 }
 
-/** Whether any configured host type could hold `need`. */
+/**
+ * Whether any host type could hold `need`. Any host may yet join a live site, so there the gateway
+ * decides what to refuse.
+ */
 export function couldEverFit(
   state: State,
   need: Readonly<ResourceVector>,
   gpuType: string,
 ): boolean {
-  return state.hostTypes.some((type) => typeHolds(type, need, gpuType));
+  return (
+    state.site !== undefined ||
+    state.hostTypes.some((type) => typeHolds(type, need, gpuType))
+  );
 }
 
 /** Whether an empty host of this type can hold `need`. */
@@ -100,7 +107,7 @@ export function typeHolds(
     need.cpuMillis <= type.cpuMillis &&
     need.memoryMb <= type.memoryMb &&
     need.vramMb <= type.vramMb &&
-    (gpuType === '' || gpuType === type.gpuType)
+    hasGpuType(type, gpuType, need.gpuMillis, true)
   );
 }
 
@@ -119,7 +126,7 @@ export function refusalOf(
   const { need } = execution;
   if (host.state === 'draining' || host.state === 'releasing') return 'draining';
   if (host.state !== 'up' || host.isSuspect) return 'not-up';
-  if (execution.gpuType !== '' && execution.gpuType !== host.gpuType) return 'gpu-type';
+  if (!isOfGpuType(state, host, execution)) return 'gpu-type';
   if (!fitsIn(need, host.spec)) return 'too-small';
   if (need.gpuMillis > host.idle.gpuMillis) return 'idle-gpus';
   if (need.cpuMillis > host.idle.cpuMillis) return 'idle-cpu';

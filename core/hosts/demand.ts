@@ -1,9 +1,11 @@
 import { gpuSizesOf } from '../config/config.ts';
 import { newGpu } from '../state/gpu.ts';
+import { isOfGpuType } from '../state/gpu-types.ts';
 import { type Host, newHost } from '../state/host.ts';
-import { addInto, fitsIn, type ResourceVector, subtractFrom } from '../state/resources.ts';
+import { addInto, fitsIn, type ResourceVector, subtractFrom, ZERO } from '../state/resources.ts';
 import type { State } from '../state/state.ts';
 import { typeHolds } from './admission.ts';
+import { onlyAwaitsHosts } from './site.ts';
 
 /**
  * Provisions hosts for waiting work. Waiting work is matched first-fit, oldest first, to the free
@@ -22,7 +24,8 @@ export function hostsInAll(state: State): number {
  */
 function typeFor(state: State, need: Readonly<ResourceVector>, gpuType: string): number {
   return state.hostTypes.findIndex(
-    (type, index) => typeHolds(type, need, gpuType) && state.hostsOfType[index]! < type.maxHosts,
+    (type, index) =>
+      typeHolds(type, need, gpuType) && state.hostsOfType[index]! < type.maxHosts,
   );
 }
 
@@ -34,6 +37,7 @@ export function backOff(state: State): void {
 
 /** Whether another host may be asked for now. */
 export function mayProvision(state: State): boolean {
+  if (onlyAwaitsHosts(state)) return false;
   return state.now >= state.scaling.backOffUntil && hostsInAll(state) < state.bounds.max;
 }
 
@@ -53,7 +57,16 @@ export function provision(
  */
 export function provisionType(state: State, type: number): Host | undefined {
   const isFull = state.hostsOfType[type]! >= state.hostTypes[type]!.maxHosts;
-  if (isFull || !mayProvision(state)) return undefined;
+  return isFull || !mayProvision(state) ? undefined : addPending(state, type);
+}
+
+/** Makes a place for a host that comes without being asked, unless the cluster is full. */
+export function expectHost(state: State): void {
+  if (hostsInAll(state) < state.bounds.max)
+    addPending(state, Math.max(0, typeFor(state, ZERO, '')));
+}
+
+function addPending(state: State, type: number): Host {
   const host = newHost(state.hosts.length, type, state.hostTypes[type]!, state.now);
   if (state.sharesGpus)
     host.gpus.push(...gpuSizesOf(state.config, state.hostTypes[type]!).map(newGpu));
@@ -66,13 +79,14 @@ export function provisionType(state: State, type: number): Host | undefined {
   return host;
 }
 
-function hasRoom(host: Host, need: Readonly<ResourceVector>, gpuType: string): boolean {
+function hasRoom(state: State, host: Host, claimant: Claimant): boolean {
+  const { need } = claimant;
   return (
     host.nominated.gpuMillis + need.gpuMillis <= host.spec.gpuMillis &&
     host.nominated.cpuMillis + need.cpuMillis <= host.spec.cpuMillis &&
     host.nominated.memoryMb + need.memoryMb <= host.spec.memoryMb &&
     host.nominated.vramMb + need.vramMb <= host.spec.vramMb &&
-    (gpuType === '' || gpuType === host.gpuType)
+    isOfGpuType(state, host, claimant)
   );
 }
 
@@ -93,7 +107,7 @@ export function nominate(state: State, claimant: Claimant, size = claimant.need)
   const { need, gpuType } = claimant;
   let host: Host | undefined;
   for (const id of state.pending) {
-    if (hasRoom(state.hosts[id]!, need, gpuType) && fitsIn(size, state.hosts[id]!.spec)) {
+    if (hasRoom(state, state.hosts[id]!, claimant) && fitsIn(size, state.hosts[id]!.spec)) {
       host = state.hosts[id]!;
       break;
     }

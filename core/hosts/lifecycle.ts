@@ -1,3 +1,4 @@
+import type { HostUp } from '../events.ts';
 import { enterStep, STEP } from '../state/execution.ts';
 import { type Host, installedGpuMillis } from '../state/host.ts';
 import { markClaims, markFleet, markHost, markPool } from '../state/marks.ts';
@@ -8,6 +9,7 @@ import { backOff, endNomination } from './demand.ts';
 import { failsToStart } from './failing.ts';
 import { emptyPool, forgetPool } from './pool.ts';
 import { endReservation } from './reservations.ts';
+import { describeHost } from './site.ts';
 
 /**
  * State transitions of hosts. They only flag the affected kernels and cells; `settle` handles
@@ -15,9 +17,11 @@ import { endReservation } from './reservations.ts';
  */
 
 /** Puts a host that has finished booting into service, and lets waiting work try the host. */
-export function hostUp(state: State, id: number): void {
+export function hostUp(state: State, { host: id, described, isOwn }: HostUp): void {
   const host = state.hosts[id];
   if (host === undefined || host.state !== 'pending') return;
+  if (isOwn) host.isOwn = true;
+  if (described !== undefined) describeHost(state, host, described);
   removeFrom(state.pending, id);
   state.up.push(id);
   host.state = 'up';
@@ -110,7 +114,7 @@ function retire(state: State, host: Host, end: Host['end']): void {
   state.index.retire(host);
   host.end = end;
   host.endAt = state.now;
-  state.hostsOfType[host.type]!--;
+  state.hostsOfType[host.requestedType ?? host.type]!--;
   // The cluster may now be below its maximum size, so let waiting work request another host.
   markClaims(state);
   markFleet(state);

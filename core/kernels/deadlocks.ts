@@ -1,4 +1,5 @@
 import { endProcess } from '../gpus/processes.ts';
+import { isHostComing } from '../hosts/site.ts';
 import type { Execution } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
 import { markCell, markClaims, markHost } from '../state/marks.ts';
@@ -14,7 +15,7 @@ import { activeCell } from './kernel.ts';
  */
 export function waiveLimit(state: State): void {
   const { queue, placementQueue, totals, index } = state;
-  if (queue.size + placementQueue.length === 0 || state.pending.length > 0) return;
+  if (queue.size + placementQueue.length === 0 || isHostComing(state)) return;
   if (!state.keepsKernels || state.reserves) return;
   let idle = totals.provisionedGpuMillis - totals.allocatedGpuMillis;
   const waive = (execution: Execution): void => {
@@ -43,7 +44,7 @@ export function waiveLimit(state: State): void {
  */
 export function freeStuckGpus(state: State): void {
   if (!state.keepsGpus || state.queue.size === 0) return;
-  if (state.totals.running > 0 || state.pending.length > 0) return;
+  if (state.totals.running > 0 || isHostComing(state)) return;
   for (const { session, need, waitingSince, slot } of state.queue.inOrder()) {
     if (state.now - waitingSince < state.config.pinnedCardWaitMs) continue;
     for (const { host, container } of state.sessions[session]!.replicas) {

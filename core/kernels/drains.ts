@@ -1,6 +1,7 @@
 import type { DrainRequested } from '../events.ts';
 import { askForHosts, mayProvision } from '../hosts/demand.ts';
 import { cancelDrain, releaseHost, startDrain } from '../hosts/lifecycle.ts';
+import { rentsForStandbys } from '../hosts/site.ts';
 import type { Host } from '../state/host.ts';
 import { subscribe, unsubscribe } from '../state/ledger.ts';
 import type { Session } from '../state/session.ts';
@@ -28,6 +29,7 @@ export function drainForPolicy(state: State, host: Host): void {
     const session = state.sessions[state.containers.get(id)!.session];
     return session?.lastContainer === id && (session.pinned || session.stays !== undefined);
   });
+  if (host.isOwn) return;
   if (host.state !== 'up' || state.up.length <= state.bounds.min || isPinned) return;
   if (host.processes.every(({ canRestart }) => canRestart)) startDrain(state, host);
 }
@@ -62,9 +64,10 @@ function moveWhatCan(state: State, host: Host): void {
     if (placed === undefined || whyStuck(state, placed.session, placed.replica) !== '') continue;
     const { session, replica } = placed;
     const target = drainTarget(state, host, session);
+    const deservesHost = session.replicaCount === 1 || rentsForStandbys(state);
     if (target !== undefined) startMove(state, session, replica, target, null);
     else if (!host.drainOrdered) cancelDrain(state, host);
-    else if (state.pending.length === 0 && mayProvision(state))
+    else if (state.pending.length === 0 && mayProvision(state) && deservesHost)
       askForHosts(state, 1, session.need, session.gpuType);
   }
 }

@@ -105,8 +105,9 @@ export function awaitHosts(state: State, session: Session): void {
   const isNew = votingReplicas(session) === 0;
   const { gpuMillis, cpuMillis, memoryMb, vramMb } = need;
   session.waitingSince = state.now;
+  const count = state.site === undefined ? '' : `,${session.replicaCount}`;
   session.waitingAs = isNew
-    ? `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${gpuType}`
+    ? `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${gpuType}${count}`
     : `kernel ${id}`;
   state.placementQueue.push(id);
   const { placementNeeds } = state;

@@ -135,8 +135,14 @@ export function moveFailed(state: State, session: Session, migration: Migration)
  * The target of a migration that no cell waits for: the policy's choice, or else the least
  * subscribed host that admits the replica.
  */
-export function drainTarget(state: State, from: Host, session: Session): Host | undefined {
-  const accept = (host: Host) => host.id !== from.id && admitsReplica(state, host, session);
+export function drainTarget(
+  state: State,
+  from: Host,
+  session: Session,
+  suits?: (host: Host) => boolean,
+): Host | undefined {
+  const accept = (host: Host) =>
+    host.id !== from.id && admitsReplica(state, host, session) && suits?.(host) !== false;
   const claim = session.need.gpuMillis;
   const query = { need: null, accept, claim, mostClaimed: mostClaimed(state, session) };
   return (

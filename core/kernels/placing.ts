@@ -6,6 +6,7 @@ import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { askForHosts, endNomination, nominate } from '../hosts/demand.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostReserved, reserveForSession } from '../hosts/reservations.ts';
+import { mayKeepReplicas, rentsForStandbys } from '../hosts/site.ts';
 import { isOverLimit, mostClaimed } from '../hosts/subscription.ts';
 import type { Reason } from '../reasons.ts';
 import type { Host } from '../state/host.ts';
@@ -190,16 +191,23 @@ function tryPlace(state: State, session: Session): boolean {
   }
   if (lacking === 0) return true;
   if (state.reserves) nominate(state, session);
-  else askForHosts(state, lacking, session.need, session.gpuType);
+  else if (session.replicaCount === 1 || rentsForStandbys(state))
+    askForHosts(state, lacking, session.need, session.gpuType);
   return false;
 }
 
 function hostFor(state: State, session: Session, replica: number): Host | undefined {
-  const accept = (candidate: Host) => admitsReplica(state, candidate, session);
+  const accept = (candidate: Host) =>
+    admitsReplica(state, candidate, session) &&
+    mayKeepReplicas(state, candidate, session.replicaCount);
   // Skip the policy's choice if this kernel has failed to start on some hosts, so that `chooseHost`
   // can try those hosts last.
   const chosen = session.avoided.length === 0 && askTarget(state, session, 'kernel', accept);
   if (chosen) return chosen;
+  if (!rentsForStandbys(state) && session.avoided.length === 0) {
+    const own = placementFor(state, session, replica, (host) => !!host.isOwn && accept(host));
+    if (own !== undefined) return own;
+  }
   // Give a new kernel one replica that can run its cells without taking the idle buffer host.
   const spares =
     replica === 0 && session.executed === 0 && !state.reserves && isBufferAtStake(state);

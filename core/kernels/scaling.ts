@@ -2,9 +2,10 @@ import { askHosts } from '../asking/choices.ts';
 import { isRevised } from '../config/config.ts';
 import { warmGpuMillis } from '../gpus/between-cells.ts';
 import { typeHolds } from '../hosts/admission.ts';
-import { bufferHostsOf, idleBufferHostsOf } from '../hosts/buffer.ts';
+import { bufferHostsOf, hasBusyGpus, idleBufferHostsOf } from '../hosts/buffer.ts';
 import { hostsInAll, provision, unmatchedGpuMillis } from '../hosts/demand.ts';
 import { releaseHost } from '../hosts/lifecycle.ts';
+import { onlyAwaitsHosts, rentsForStandbys } from '../hosts/site.ts';
 import { hostInGangsWay } from '../hosts/spread.ts';
 import { takeSample } from '../hosts/subscription.ts';
 import type { Host } from '../state/host.ts';
@@ -28,6 +29,8 @@ function load(state: State): number {
 }
 
 function hostsFor(state: State, factor: number): number {
+  if (state.site !== undefined && state.up.some((id) => state.hosts[id]!.isOwn))
+    return hostsInUse(state) + bufferHostsOf(state.config);
   const gpuMillis = Math.max(1, state.hostTypes[0]!.gpus * 1000);
   const byLoad = Math.ceil((factor * load(state)) / gpuMillis) + bufferHostsOf(state.config);
   const idle = idleBufferHostsOf(state.config);
@@ -35,6 +38,19 @@ function hostsFor(state: State, factor: number): number {
   return idle === 0
     ? byLoad
     : Math.max(Math.min(byLoad, mostUseful(state, gpuMillis) + idle), busy + idle);
+}
+
+/**
+ * The site's own hosts, and the rented ones that work. Own hosts differ in size, so the load does
+ * not say how many hosts it takes. A cell that has to wait requests a host itself.
+ */
+function hostsInUse({ up, hosts }: State): number {
+  return up.filter((id) => hosts[id]!.isOwn || hasBusyGpus(hosts[id]!)).length;
+}
+
+/** Whether a replicated kernel waits for hosts, which it would request again once released. */
+function awaitsSeveralHosts(state: State): boolean {
+  return state.config.replicas > 1 && state.placementQueue.length > 0 && rentsForStandbys(state);
 }
 
 /**
@@ -55,7 +71,7 @@ function mostUseful(state: State, hostGpuMillis: number): number {
  */
 function target(state: State): number {
   const { min, max } = state.bounds;
-  if (state.config.scaling === 'none') return 0;
+  if (state.config.scaling === 'none' || onlyAwaitsHosts(state)) return 0;
   if (state.config.scaling === 'on-demand') return min;
   const wanted = state.scaling.wanted?.[0] ?? hostsFor(state, state.config.scaleOutFactor);
   return Math.min(max, Math.max(min, wanted));
@@ -144,7 +160,7 @@ function scaleIn(state: State): void {
   if (excess <= 0 || now - scaling.excessSince < config.scaleInHoldMs) return;
   // Do not scale in while replicated kernels wait for hosts. The kernels would request the hosts
   // again at once, and might never have enough hosts up at the same time.
-  if (config.replicas > 1 && state.placementQueue.length > 0) return;
+  if (awaitsSeveralHosts(state)) return;
   let left = Math.min(config.scaleInMax, excess);
   for (const host of emptiest(state)) {
     if (left === 0) return;
@@ -186,6 +202,7 @@ function mayBeReleased(state: State, host: Host): boolean {
   return (
     host.allocated.gpuMillis === 0 &&
     host.running === 0 &&
+    !host.isOwn &&
     host.poolTaken === 0 &&
     warmGpuMillis(state, host) === 0 &&
     host.processes.every(({ canRestart }) => canRestart) &&
@@ -202,6 +219,7 @@ function isLongEmpty({ config, now }: State, host: Host): boolean {
   return (
     config.scaling === 'on-demand' &&
     host.state === 'up' &&
+    !host.isOwn &&
     host.emptySince !== -1 &&
     now - host.emptySince >= config.emptyHostHoldMs
   );
@@ -228,7 +246,7 @@ function emptyMayGo(state: State): boolean {
   // keep them while cells wait under `strictOrder`: a cell behind the head of the queue would
   // request the host again at once.
   const isWanted =
-    (state.config.replicas > 1 && state.placementQueue.length > 0) ||
+    awaitsSeveralHosts(state) ||
     (state.config.strictOrder && state.queue.size > 0 && !headLacksItsType(state));
   return !isWanted && !isGangWaiting(state) && active(state) > state.bounds.min;
 }

@@ -111,7 +111,7 @@ class PartReader {
   constructor(start: JournalStart, lines: readonly JournalLine[]) {
     this.#start = start;
     this.#config = recordedConfig(start.config);
-    this.#types = hostTypesOf(this.#config);
+    this.#types = start.snapshot?.live?.hostTypes ?? hostTypesOf(this.#config);
     for (const line of lines)
       if (line.t === 'session') this.#names.set(line.session, line);
       else if (line.t === 'host') this.#hostNames.set(line.host, line.id);
@@ -149,9 +149,14 @@ class PartReader {
     const { at } = event;
     this.#at = at;
     switch (event.kind) {
-      case 'host-up':
-        (this.#hosts.get(event.host) ?? this.#addHost(event.host, 0, at)).upAt = at;
+      case 'host-up': {
+        const host = this.#hosts.get(event.host) ?? this.#addHost(event.host, 0, at);
+        host.upAt = at;
+        if (event.described === undefined) break;
+        const { gpus, gpuType, pricePerHour } = event.described;
+        Object.assign(host, { gpuMillis: gpus * 1000, gpuType, pricePerHour });
         break;
+      }
       case 'host-released':
       case 'host-lost':
       case 'host-failed': {

@@ -8,6 +8,7 @@ import {
   processIn,
   type TrackedProcess,
 } from '../state/gpu.ts';
+import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
 import { gpuUseOf, isBeingMoved, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
@@ -56,8 +57,9 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
     if (host.isSuspect || (isTied && host !== lastHost)) continue;
     const proc = processIn(host, container) ?? newProcess(container, session.id);
     const isPortable = proc.state === 'parked' && state.config.parkedMoves;
+    const allowed = cell === undefined ? ANY_GPU : allowedGpus(state, host, cell);
     for (let gpu = 0; gpu < host.gpus.length; gpu++) {
-      if ((host.excludedDevices & (1 << gpu)) !== 0) continue;
+      if (((host.excludedDevices | ~allowed) & (1 << gpu)) !== 0) continue;
       const isMove = hasCuda(proc) ? !isPortable && proc.devices !== 1 << gpu : hasCuda(last);
       if (!isMove || !isTied) candidates.push({ replica, host, gpu, proc, isMove });
     }

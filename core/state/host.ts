@@ -27,6 +27,10 @@ export interface Host {
   readonly id: number;
   readonly type: number;
   readonly gpuType: string;
+  /** the type whose `maxHosts` the host counts against, if it has described itself as another */
+  requestedType?: number;
+  /** see `HostUp` */
+  isOwn?: true;
   state: HostState;
   /** the host has missed heartbeats, and gets no new cells or replicas */
   isSuspect: boolean;

@@ -71,7 +71,7 @@ export interface Session {
   kernel: 'idle' | 'placed';
   replicas: Replica[];
   /** number of replicas that the kernel should have while it is placed */
-  readonly replicaCount: number;
+  replicaCount: number;
   migrations: Migration[];
   /** index in `executions.slots` of the kernel's current cell, running or waiting; -1 for none */
   active: number;

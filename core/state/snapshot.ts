@@ -12,9 +12,10 @@ import type { Totals } from './totals.ts';
 
 /**
  * Version of the snapshot format; newer snapshots are refused. Version 3 added the processes that
- * keep GPU memory. Version 4 gave each process a state, and each GPU its memory.
+ * keep GPU memory. Version 4 gave each process a state, and each GPU its memory. Version 5 added
+ * the hosts' own descriptions.
  */
-export const SNAPSHOT_VERSION = 4;
+export const SNAPSHOT_VERSION = 5;
 const OLDEST_VERSION = 2;
 
 /** The scheduler's whole state as plain JSON data, from which a scheduler can be restored. */
@@ -45,6 +46,8 @@ export interface Snapshot {
   readonly inBatch: boolean;
   readonly policyState: PolicyState;
   readonly reservations: number;
+  /** present only on a live site */
+  readonly live?: Pick<State, 'site' | 'hostTypes' | 'bounds'>;
   /** the users' fair-share state; present only with `queueOrder=fair` */
   readonly turns?: { readonly shares: readonly Share[]; readonly isTimerArmed: boolean };
 }
@@ -74,6 +77,9 @@ export function takeSnapshot(state: State): Snapshot {
     inBatch: state.inBatch,
     policyState: state.policyState,
     reservations: state.reservations,
+    ...(state.site && {
+      live: { site: state.site, hostTypes: state.hostTypes, bounds: state.bounds },
+    }),
     ...(state.isFairShare && {
       turns: { shares: [...state.shares.values()], isTimerArmed: state.turnTimerArmed },
     }),
@@ -101,6 +107,7 @@ export function restoreState(state: State, source: Snapshot): void {
   if (copy.version === 2) upgradeFrom2(copy);
   if (copy.version <= 3) upgradeFrom3(copy);
   state.now = copy.now;
+  Object.assign(state, copy.live);
   state.hosts.push(...copy.hosts);
   state.up.push(...copy.up);
   state.pending.push(...copy.pending);

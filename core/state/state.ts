@@ -1,6 +1,7 @@
 import { type HostBounds, hostBoundsOf, hostTypesOf } from '../config/config.ts';
 import type { Config, HostType } from '../config/options.ts';
 import type { Effect, FactKind } from '../effects.ts';
+import type { Site } from '../events.ts';
 import { NO_JOB_FACTS } from '../job-facts.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
@@ -72,8 +73,11 @@ export interface State {
   readonly policyState: PolicyState;
   readonly policyOptions: PolicyOptions;
   readonly placement: Placement;
-  readonly hostTypes: readonly HostType[];
-  readonly bounds: HostBounds;
+  /** the configured types, and then those that hosts have described, which are never requested */
+  hostTypes: readonly HostType[];
+  bounds: HostBounds;
+  /** set on a live site */
+  site: Site | undefined;
   /** whether to emit `fact` effects, which describe the scheduler's decisions for reports */
   readonly facts: boolean;
   /** the cell for which to report why each host refused it; null for none */
@@ -190,6 +194,7 @@ export function newState(
     placement,
     hostTypes,
     bounds: hostBoundsOf(config),
+    site: undefined,
     facts: options.facts ?? false,
     explain: options.explain ?? null,
     keepsKernels: policy.container === 'session',

@@ -26,6 +26,7 @@ export interface Capacity {
   gpus: number;
   hasSimulatedGpus?: boolean;
   gpuModels?: readonly string[];
+  gpuList?: readonly { model: string; memoryMb: number }[];
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;

@@ -92,6 +92,8 @@ export interface KernelStatus {
   /** id of the replica that runs the current cell or ran the latest; '' before the first cell */
   executor: string;
   replicas: ReplicaStatus[];
+  /** the number of replicas that the kernel gets once enough hosts are up; absent before 0.6.0 */
+  targetReplicas?: number;
   /** why the kernel cannot run cells until more hosts have room for it; otherwise absent */
   hostShortage?: string;
   /** which host has the kernel's only up-to-date copy, and how to go on without; otherwise absent */

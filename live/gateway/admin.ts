@@ -40,6 +40,7 @@ import { type Cell, isUnstarted } from './kernels/cell.ts';
 import { type LiveKernel, replicaId } from './kernels/kernel.ts';
 import type { Member } from './kernels/life.ts';
 import { awayNotice } from './kernels/lifecycle/away.ts';
+import { targetReplicas } from './kernels/lifecycle/resizing.ts';
 import { isWorthRetaining, whyAwake } from './kernels/lifecycle/status.ts';
 import { sourceOf } from './kernels/request.ts';
 import { storeOf } from './kernels/store-standing.ts';
@@ -154,6 +155,7 @@ export class Admin {
       state: isLost ? 'lost-quorum' : kernel.isAsleep ? 'asleep' : state,
       executor: executor === undefined ? '' : replicaId(kernel, executor),
       replicas: [...kernel.members.values()].map((member) => this.#replica(kernel, member)),
+      targetReplicas: targetReplicas(this.#options.controlPlane.loop.core.state, meta),
       unreplicated: [...unreplicated],
       pinned: [...pinned],
       pinKinds: pinsOf(kernel.currentReport).map(({ kind }) => kind),

@@ -75,7 +75,6 @@ export interface ControlPlaneOptions {
   ownerOf?: (user: string) => string;
   /** A notice about the kernel's secrets to show with its next cell, or ''. */
   secretsNote?: (kernel: LiveKernel) => string;
-  defaultGpus: number;
   takeGpus?: TakeGpus | undefined;
   clock: () => number;
   /** Called when the scheduler has failed. The caller must replace this ControlPlane. */
@@ -254,6 +253,7 @@ export class ControlPlane {
       ...base,
       quotas: this.quotas,
       hosts,
+      provisioning,
       pools,
       proposals,
       delivery,
@@ -291,7 +291,7 @@ export class ControlPlane {
     });
     const suspensions = new Suspensions({ ...low, allowance, cells });
     this.#suspensions = suspensions;
-    this.#driver = new Driver({ ...parts, suspensions, provisioning: this.provisioning });
+    this.#driver = new Driver({ ...parts, suspensions });
     const onNotice = (host: string, notice: AgentNotice) => this.notice(host, notice, []);
     const recovery = new Recovery({ ...parts, onNotice, homes: new Homes(files?.homes, log) });
     this.recovery = recovery;
@@ -302,8 +302,7 @@ export class ControlPlane {
       recovered: recovery.done,
       locate: options.locate,
       ownSpecs: options.ownSpecs,
-      defaultGpus: options.defaultGpus,
-      replicas: config.replicas,
+      allowance,
       isPooled: config.prewarmPool !== 'none',
     });
     this.fork = (...asked) => forkKernel({ ...parts, kernels: this.kernels }, ...asked);
@@ -335,6 +334,7 @@ export class ControlPlane {
         ),
       isRecovered: () => this.recovery.isDone,
       accepts: (host) => this.provisioning.accepts(host),
+      isOwn: (host) => this.provisioning.isOwn(host),
       isMovedFrom: (host) => this.drains.isMovedFrom(host),
       reported: (host, hello) => {
         host.gpuReport ??= hello.gpuReport;
@@ -379,7 +379,9 @@ export class ControlPlane {
   }
 
   start(): void {
-    this.loop.post({ kind: 'cluster-started' });
+    const { rentsForStandbys } = this.provisioning;
+    const site = { knownHosts: this.hosts.all().length, rentsForStandbys };
+    this.loop.post({ kind: 'cluster-started', site });
     this.hosts.start();
     this.#archived.recall();
     // Resume draining hosts only after the kernels are rebuilt from the hosts' reports. Until then,

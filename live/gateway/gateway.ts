@@ -441,7 +441,6 @@ function createControlPlane(
     revoked: () => revokedKeys(join(options.data, 'keys')),
     provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
     takeGpus: options.takeGpus,
-    defaultGpus: config.gpusPerHost > 0 ? 1 : 0,
     // Monotonic: setting the wall clock back would delay all of the scheduler's timers.
     clock: () => Math.floor(performance.timeOrigin + performance.now()),
   });

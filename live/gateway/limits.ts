@@ -120,6 +120,16 @@ const GATEWAY = {
   journalMb: [256, "largest size of the scheduler's journal"],
   followMs: [4_000, 'how long a voter promises to follow one of two gateways'],
   drainMs: [10_000, 'how long a stopping gateway waits for running cells', OR_ZERO],
+  usesAllGpus: [
+    0,
+    "1: the site's own hosts lend all their GPUs, unless gpusPerHost limits a site that rents none; new sites have 1",
+    { min: 0, max: 1 },
+  ],
+  rentsForStandbys: [
+    1,
+    '1: --provision-command also starts hosts that only standby replicas need; new sites have 0',
+    { min: 0, max: 1 },
+  ],
   provisionMs: [300_000, 'how long a requested host may take to join'],
   provisionCommandMs: [120_000, 'timeout of --provision-command'],
   successorMs: [1_800_000, "time before a host's time limit at which its successor is requested"],

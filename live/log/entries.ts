@@ -112,7 +112,10 @@ export interface KernelMeta {
   cellNeed?: Readonly<ResourceVector>;
   /** The user has asked that the notebook's cells share no GPU. */
   wholeGpus?: boolean;
+  /** The type or least size of GPU that the user chose with `%gpus` or the toolbar; '' for any. */
+  cellGpuType?: string;
   gpuType: string;
+  /** The size of the kernel's Raft group. The gateway raises it when the site gains hosts. */
   replicas: number;
   /** the value of PYTHONHASHSEED, shared so that all of the kernel's replicas hash strings alike */
   hashSeed: number;
@@ -175,6 +178,8 @@ export interface SubmitEntry {
    * 0.4.0 this is ignored, and the cell gets its `need` at once.
    */
   onDemand?: boolean;
+  /** The type or least size of GPU that the user asked for, beyond the kernel's `gpuType`. */
+  gpuType?: string;
   /**
    * Header of the execute_request. Like `metadata` and `content` it is JSON text, whereas `buffers`
    * are base64.
@@ -406,6 +411,8 @@ export interface Annotation {
   file?: string;
   cellNeed?: Readonly<ResourceVector>;
   wholeGpus?: boolean;
+  cellGpuType?: string;
+  replicas?: number;
   removedAt?: number;
   detachedAt?: number;
   keepsRunning?: boolean;
@@ -422,6 +429,8 @@ const OPTIONAL = [
   'file',
   'cellNeed',
   'wholeGpus',
+  'cellGpuType',
+  'replicas',
   'detachedAt',
   'keepsRunning',
   'followers',

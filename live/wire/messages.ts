@@ -508,6 +508,8 @@ export interface AgentHello {
   hasSimulatedGpus?: boolean;
   /** See `HostStatus`. Absent without real GPUs, and before version 0.4.0. */
   gpuModels?: readonly string[];
+  /** Each real GPU, in the host's order. Absent before version 0.6.0. */
+  gpuList?: readonly { model: string; memoryMb: number }[];
   cpuMillis: number;
   memoryMb: number;
   vramMb: number;

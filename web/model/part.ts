@@ -55,6 +55,7 @@ export function repeatedPart(start: JournalStart): Part {
     stretch: (until = replay.at) => ({
       epochMs,
       cells,
+      mostGpus: Math.max(...core.state.hostTypes.map(({ gpus }) => gpus)),
       mostHosts: core.state.totals.hostsPeak,
       sessions: replay.sessions(),
       samples: [...samples.list, samples.upTo(until)],

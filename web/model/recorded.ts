@@ -31,6 +31,7 @@ export function stretchOfRecord(history: History): Stretch {
   return {
     epochMs,
     sessions,
+    mostGpus: hosts.reduce((most, { gpuMillis }) => Math.max(most, gpuMillis / 1000), 0),
     mostHosts: counts.reduce((most, count) => Math.max(most, count), 0),
     samples: samplesOf(changesOf(history), fromMs, untilMs),
     cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt)),

@@ -118,7 +118,11 @@ function refused(wanted: WhatIf, trouble: string): WhatIfAnswer {
  * The scenario's configuration, in layers: its policy's defaults, the real cluster's non-default
  * options, then the requested changes.
  */
-function configOf({ hosts, options }: WhatIf, policy: Policy, { config, policy: real }: Reality) {
+function configOf(
+  { hosts, options }: WhatIf,
+  policy: Policy,
+  { config, policy: real, parts }: Reality,
+) {
   const usual = resolveConfig(policies.get(real)?.defaults ?? {}) as unknown as Record<
     string,
     unknown
@@ -129,7 +133,17 @@ function configOf({ hosts, options }: WhatIf, policy: Policy, { config, policy: 
   });
   // Fixed hosts were already up when the chart begins, so they need no boot time.
   const start = config.fixed ? { hostStartMeanMs: 0, hostStartSdMs: 0 } : {};
-  const layers = [policy.defaults, Object.fromEntries(told) as PartialConfig, start, { hosts }];
+  // On a site without `gpusPerHost`, hosts have described themselves, and replicas were a target.
+  const gpusPerHost = Math.max(0, ...parts.map(({ mostGpus = 0 }) => mostGpus));
+  const replicas = hosts < config.replicas && { replicas: 1 };
+  const described = config.gpusPerHost === 0 ? { gpusPerHost, ...replicas } : {};
+  const layers = [
+    policy.defaults,
+    Object.fromEntries(told) as PartialConfig,
+    start,
+    { hosts },
+    described,
+  ];
   const resolved = resolveConfig(...layers, options);
   return policy.replicated ? resolved : { ...resolved, replicas: 1 };
 }

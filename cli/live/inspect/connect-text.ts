@@ -35,9 +35,9 @@ export function connectText(system: Connectable): string {
       : 'hosts join by the command that nbos invite prints';
   return [
     `${joins === '' ? hostsText(hosts) : joining}; policy ${policy}, ` +
-      `${counted(replicas, 'replica')} a kernel; data in ${data}`,
+      `${joins !== '' && replicas > 1 ? 'up to ' : ''}${counted(replicas, 'replica')} a kernel; data in ${data}`,
     ...(joins === '' && hosts.some(isSimulated) ? [SIMULATED] : []),
-    ...(cluster.isPolicyAuto ? [`--policy ${autoText(policy)}.`] : []),
+    ...(cluster.isPolicyAuto && !cluster.elastic?.command ? [`--policy ${autoText(policy)}.`] : []),
     ...trusted(cluster),
     '',
     findJupyterLab(labPlaces(cluster).lab)

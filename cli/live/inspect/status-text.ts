@@ -34,9 +34,26 @@ export function statusText(status: SystemStatus): string {
     );
   for (const { id, waitsForHost } of kernels)
     if (waitsForHost) parts.push(`${id.slice(0, SHORT_ID)} waits: ${waitsForHost}\n`);
+  if (hosts.length > 1) parts.push(...fewReplicasText(status));
   const lost = kernels.flatMap(unreplicatedRows);
   if (lost.length > 0) parts.push(textTable(['kernel', 'not replicated', 'reason'], lost));
   return parts.join('\n');
+}
+
+/** Names the kernels with fewer replicas on working hosts than the site aims at. */
+function fewReplicasText({ hosts, kernels }: SystemStatus): string[] {
+  const few = kernels.flatMap(({ id, replicas, targetReplicas = 0 }) => {
+    const { length } = replicas.filter(({ host }) =>
+      hosts.some((each) => each.id === host && each.up),
+    );
+    return length > 0 && length < targetReplicas
+      ? `${id.slice(0, SHORT_ID)} has ${length} of ${targetReplicas} replicas`
+      : [];
+  });
+  if (few.length === 0) return [];
+  return [
+    `${few.join(', ')}. A kernel gains the others between cells, once each can have a host.\n`,
+  ];
 }
 
 export function hostsText(hosts: readonly HostStatus[]): string {

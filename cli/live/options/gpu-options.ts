@@ -54,7 +54,10 @@ export async function gpusOf(
   const capacity = {
     ...capacityOf(gpus.length),
     ...(kind === 'pretend' && { hasSimulatedGpus: true }),
-    ...(kind === 'nvidia' && { gpuModels: [...new Set(models)] }),
+    ...(kind === 'nvidia' && {
+      gpuModels: [...new Set(models)],
+      gpuList: gpus.map(({ name, memoryMb }) => ({ model: name, memoryMb })),
+    }),
   };
   for (const gpu of inventory.leftOut ?? [])
     log.warn({ reason: leftOutText(gpu) }, 'a GPU is left out');

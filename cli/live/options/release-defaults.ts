@@ -11,6 +11,7 @@ import {
   DEFAULTS_RELEASES,
   type DefaultsRelease,
   NEWEST_RELEASE,
+  type SiteDefaults,
   siteDefaults,
 } from '../../../live/site-defaults.ts';
 import type { ClusterFile } from './cluster-file.ts';
@@ -33,7 +34,7 @@ export interface Choices {
  * @throws NbosError config-bad-value
  */
 export function withDefaults(now: Choices, before: ClusterFile | undefined, hosts: Hosts): InForce {
-  const release = knownRelease(now.defaults ?? (before ? releaseOf(before) : NEWEST_RELEASE));
+  const release = releaseInForce(now.defaults, before);
   const defaults = siteDefaults(release);
   const { limits: givenLimits, ...settings } = now;
   const chosen = new Set(before && chosenIn(before));
@@ -51,6 +52,14 @@ export function withDefaults(now: Choices, before: ClusterFile | undefined, host
     ...(defaults.refusesOpenNetworks && { refusesOpenNetworks: true }),
     limits: Object.fromEntries(limits),
   };
+}
+
+/** The release whose defaults apply at this start. */
+export function releaseInForce(
+  given: string | undefined,
+  before: ClusterFile | undefined,
+): DefaultsRelease {
+  return knownRelease(given ?? (before ? releaseOf(before) : NEWEST_RELEASE));
 }
 
 function knownRelease(release: string): DefaultsRelease {
@@ -98,7 +107,8 @@ function policyOf(
   const isKept = before !== undefined && releaseOf(before) === release && !defaults.reviewsPolicy;
   const last = before?.isPolicyAuto ? AUTO.name : before?.policy;
   const isRemembered = isKept || (before !== undefined && chosenIn(before).includes('policy'));
-  const standard = before?.isPolicyAuto || suitsAuto(site) ? defaults.policy : notebookos.name;
+  const standard =
+    before?.isPolicyAuto || suitsAuto(site, defaults) ? defaults.policy : notebookos.name;
   const policy = given ?? (isRemembered ? last! : standard);
   if (policy !== AUTO.name) return { policy };
   // Under older defaults, a site for which `auto` has once chosen whole GPUs keeps them.
@@ -106,15 +116,17 @@ function policyOf(
     ? !before.isPolicyAuto || before.policy === shared.name
     : defaults.sharesGpus;
   const hosts = Math.max(site.joins?.most ?? 1, site.hosts.length);
-  const minHosts = site.elastic?.minHosts ?? hosts;
+  const sharesAnyway = defaults.sharesWhileRenting && Boolean(site.elastic?.command);
+  const minHosts = sharesAnyway ? hosts : (site.elastic?.minHosts ?? hosts);
   const { name } = autoPolicy({ hosts, minHosts, gpuSharing: shares ? 'managed' : 'none' });
   return { policy: name, isPolicyAuto: true };
 }
 
 /** `auto` is for real GPUs. Those of hosts that will join from other machines count as real. */
-function suitsAuto({ hosts, joins, elastic }: Hosts): boolean {
+function suitsAuto({ hosts, joins, elastic }: Hosts, { limits }: SiteDefaults): boolean {
   // A site that scales to zero, as on Slurm, does not want the idle hosts that `ahead` keeps.
   if (elastic?.minHosts === 0) return false;
+  if (joins !== undefined && limits['usesAllGpus'] === 1) return true;
   return (joins?.gpusPerHost ?? 0) > 0 || hosts.some(({ devices = [] }) => devices.length > 0);
 }
 

@@ -12,6 +12,7 @@ import {
   LIVE_OPTIONS,
   withOneTimer,
 } from '../../../live/options.ts';
+import { siteDefaults } from '../../../live/site-defaults.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { absoluteStore, openStore } from '../../../live/stores/open-store.ts';
@@ -28,7 +29,7 @@ import { describedElastic } from './elastic-options.ts';
 import { sharedDevices } from './gpu-options.ts';
 import { describedGrants } from './grant-options.ts';
 import { describedKernelEnv } from './kernel-env.ts';
-import { withDefaults } from './release-defaults.ts';
+import { releaseInForce, withDefaults } from './release-defaults.ts';
 import { describedSecond } from './second-gateway.ts';
 
 /**
@@ -42,8 +43,10 @@ export type LoadPolicy = (
 
 const DEFAULT_HOSTS = 4;
 const REPLICAS = 3;
-/** Default limit on the number of hosts that join; --hosts overrides it. */
+/** The most hosts without --hosts, on a site that scales or has defaults from before 0.6.0. */
 const MOST_HOSTS = 16;
+/** The most hosts of other sites without --hosts. */
+const MAX_JOINED_HOSTS = 1_000;
 /** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';
 
@@ -117,9 +120,17 @@ async function describedLink(
   const host = at?.host ?? before?.joins?.host;
   const linkPort = at?.port ?? before?.linkPort ?? (await freePort());
   if (host === undefined) return { linkPort };
-  const most = given.hosts ?? before?.joins?.most ?? MOST_HOSTS;
+  const most = given.hosts ?? usualMostHosts(given, before);
   const gpusPerHost = given['gpus-per-host'] ?? before?.joins?.gpusPerHost ?? 0;
   return { linkPort, joins: { host, most, gpusPerHost } };
+}
+
+function usualMostHosts(given: Settings, before: ClusterFile | undefined): number {
+  const remembered = before?.joins?.most ?? MAX_JOINED_HOSTS;
+  if (remembered !== MAX_JOINED_HOSTS || before?.elastic) return before?.joins?.most ?? MOST_HOSTS;
+  if (describedElastic(given, undefined, remembered) !== undefined) return MOST_HOSTS;
+  const { limits } = siteDefaults(releaseInForce(given.defaults, before));
+  return limits['usesAllGpus'] === 1 || before?.joins ? MAX_JOINED_HOSTS : MOST_HOSTS;
 }
 
 /**
@@ -262,9 +273,12 @@ export async function liveConfig(
   // Spare hosts that an operator asks for are kept even if no open notebook could use them.
   const loadBufferHosts = policy.defaults.loadBufferHosts ?? given.bufferHosts ?? -1;
   const buffer = elastic === undefined ? {} : { bufferHosts: 0, loadBufferHosts };
+  // Any headroom above the load would rent a second machine as soon as the first is full.
+  const isFrugal = Boolean(elastic?.command) && cluster.limits['rentsForStandbys'] === 0;
+  const headroom = isFrugal && { scaleOutFactor: 1, scaleInFactor: 1 };
   const scaleIntervalMs = policy.defaults.scaleIntervalMs ?? LIVE_ROUND_MS;
   const loaded = await load(name, [
-    { replicas: standard, scaleIntervalMs, ...buffer },
+    { replicas: standard, scaleIntervalMs, ...buffer, ...headroom },
     given,
     here,
   ]);

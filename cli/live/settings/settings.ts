@@ -212,14 +212,14 @@ export const GATEWAY = {
   ),
   hosts: setting(
     'positive',
-    'number of hosts (default 4, or 1 if nbos up finds GPUs); with --listen, the most that may join (16)',
+    'number of hosts (default 4, or 1 if nbos up finds GPUs); with --listen, an optional limit (16 with autoscaling)',
   ),
   'min-hosts': setting('count', 'minimum number of hosts, with autoscaling (default: all)', {
     stored: 'elastic.minHosts',
   }),
   'gpus-per-host': setting(
     'count',
-    'simulated GPUs of a host (default 2); with --listen, most GPUs of any host (default 0)',
+    'simulated GPUs of a host (default 2); with --listen, an optional limit, or the GPUs of a rented machine',
   ),
   'gpu-device': setting('texts', GPU_DEVICE),
   'take-gpus': setting(

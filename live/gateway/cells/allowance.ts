@@ -1,5 +1,8 @@
+import { NbosError } from '../../../core/errors.ts';
+import { hasGpuType } from '../../../core/state/gpu-types.ts';
 import { gpusText } from '../../../core/text.ts';
-import { usualNeed } from '../../log/entries.ts';
+import { type KernelMeta, usualNeed } from '../../log/entries.ts';
+import { type GpuList, gpuListOf, gpuListText } from '../hosts/description.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { Provisioning } from '../hosts/provisioning.ts';
 import type { Cell } from '../kernels/cell.ts';
@@ -89,24 +92,82 @@ export class Allowance {
   }
 
   #ofHosts({ meta, members }: LiveKernel): number {
-    return this.mostOnOneHost(
-      meta.gpuType,
-      Array.from(members.values(), ({ host }) => host),
-    );
+    const ownHosts = Array.from(members.values(), ({ host }) => host);
+    const isAway = ownHosts.some((id) => this.#options.hosts.get(id)?.hello === undefined);
+    // A host that has not reported to this gateway had the GPUs that its kernel was using.
+    const used = isAway ? Math.ceil(usualNeed(meta).gpuMillis / 1000) : 0;
+    return Math.max(used, this.mostOnOneHost(ownHosts));
+  }
+
+  /** The GPUs of the largest host that is configured, or has described itself. */
+  get #mostCounted(): number {
+    return Math.max(...this.#options.loop.core.state.hostTypes.map(({ gpus }) => gpus));
+  }
+
+  /** The number of GPUs for a kernel if neither the client nor the kernelspec specifies one. */
+  get defaultGpus(): number {
+    return Math.min(1, this.#mostCounted);
   }
 
   /**
    * The largest number of GPUs that a single host can offer a kernel. Hosts that are down or
    * drained count too, because they may come back.
    */
-  mostOnOneHost(gpuType = '', ownHosts: readonly string[] = []): number {
-    const { loop, hosts, provisioning, expected } = this.#options;
-    const types = loop.core.state.hostTypes.filter((type) => [type.gpuType, ''].includes(gpuType));
-    const counted = Math.max(0, ...types.map(({ gpus }) => gpus));
+  mostOnOneHost(ownHosts: readonly string[] = []): number {
+    const { hosts, provisioning, expected } = this.#options;
     const awaited = [...expected, ...ownHosts];
     const isUnknown = awaited.some((id) => hosts.get(id)?.hello === undefined);
     const reported = hosts.all().flatMap(({ hello }) => hello?.gpus ?? []);
-    if (isUnknown || provisioning.startsHosts || reported.length === 0) return counted;
-    return Math.min(counted, Math.max(...reported));
+    if (isUnknown || provisioning.startsHosts || reported.length === 0) return this.#mostCounted;
+    return Math.min(this.#mostCounted, Math.max(...reported));
+  }
+
+  /** The GPUs of each host that has reported, and of each type of machine that can be rented. */
+  gpuLists(): GpuList[] {
+    const { hosts, loop, provisioning } = this.#options;
+    const { config, hostTypes } = loop.core.state;
+    const real = hosts
+      .all()
+      .flatMap(
+        ({ hello, note }) =>
+          (hello && gpuListOf(hello, note.kind === 'partly-used' ? note.counted : undefined)) ?? [],
+      );
+    // Simulated GPUs have the types that the operator has configured.
+    const hasConfigured = provisioning.startsHosts || real.length === 0;
+    return [...real, ...hostTypes.slice(0, hasConfigured ? config.hostTypes.length : 0)];
+  }
+
+  /** Why no host can provide GPUs of this type or least size, with those that exist; or ''. */
+  whyNoType(gpuType: string, gpuMillis: number): string {
+    if (gpuType === '') return '';
+    const { state } = this.#options.loop.core;
+    const lists = this.gpuLists();
+    if (lists.some((list) => hasGpuType(list, gpuType, gpuMillis, state.lendsMemory))) return '';
+    const texts = [...new Set(lists.map(gpuListText))].filter((text) => text !== '');
+    const isMixed = lists.some((list) =>
+      hasGpuType(list, gpuType, gpuMillis, true),
+    );
+    return (
+      `no host can provide ${gpusText(Math.ceil(gpuMillis / 1000) || 1)} of the kind "${gpuType}". ` +
+      (texts.length === 0
+        ? 'No host has reported a real GPU.'
+        : `Hosts have: ${texts.join('; ')}.`) +
+      (isMixed ? ' Only the policy shared chooses among unequal GPUs of one host.' : '')
+    );
+  }
+
+  /**
+   * Refuses a new kernel that no host could hold.
+   * @throws NbosError request-invalid
+   */
+  admitKernel({ need: { gpuMillis }, gpuType }: KernelMeta): void {
+    if (gpuMillis > this.#mostCounted * 1000)
+      throw new NbosError(
+        'request-invalid',
+        `the kernel asks for ${gpuMillis / 1000} GPUs, and no host has more than ${this.#mostCounted}`,
+        'Ask for fewer, by KERNEL_GPUS or the kernelspec.',
+      );
+    const why = this.whyNoType(gpuType, gpuMillis);
+    if (why !== '') throw new NbosError('request-invalid', why, 'Choose another environment.');
   }
 }

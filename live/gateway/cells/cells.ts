@@ -168,8 +168,7 @@ export class Cells {
     const { loop, hosts, limits } = this.#options;
     const cell = kernel.cells.get(start.cell);
     const host = hosts.get(kernel.members.get(start.executor)?.host ?? '');
-    const waits =
-      cell !== undefined && !couldContinueElsewhere(loop.core.state, kernel, cell, host);
+    const waits = cell !== undefined && !couldContinueElsewhere(hosts, kernel, cell, host);
     const claim = cell && executionOf(loop, cell)?.claim;
     return {
       ...start,

@@ -1,5 +1,6 @@
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
+import { hostsInAll } from '../../../core/hosts/demand.ts';
 import { Periodic } from '../../async/periodic.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
 import type {
@@ -13,13 +14,14 @@ import type { UnfitGpu } from '../../wire/unfit-gpu.ts';
 import type { CoreLoop } from '../core-loop.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { Agents } from '../links.ts';
+import { describedType } from './description.ts';
 import { DiskForecast } from './disk-forecast.ts';
 import { type HostNote, noteText } from './note.ts';
 
 const FAILURE_CHARS = 300;
 
 export interface HostsOptions
-  extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs'> {
+  extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs' | 'usesAllGpus'> {
   loop: CoreLoop;
   links: Agents;
   log: Logger;
@@ -102,6 +104,8 @@ export interface HostEvents {
   isRecovered(): boolean;
   /** Whether the host may be given work. */
   accepts(host: LiveHost): boolean;
+  /** Whether the host is in use whenever it is connected, and not only on request. */
+  isOwn(host: LiveHost): boolean;
   /** Whether the host's agent is shutting down and replicas are migrating away from it. */
   isMovedFrom(host: LiveHost): boolean;
 }
@@ -170,6 +174,12 @@ export class Hosts {
     return [...this.#hosts.values()];
   }
 
+  /** Whether the site has a single host, and rents no other. */
+  get isOneServer(): boolean {
+    const known = this.all().filter(({ isRevoked }) => !isRevoked);
+    return this.#options.loop.core.state.config.fixed && known.length === 1;
+  }
+
   get(id: string): LiveHost | undefined {
     return this.#hosts.get(id);
   }
@@ -232,6 +242,9 @@ export class Hosts {
 
   hello(hello: AgentHello): void {
     const host = this.#hosts.get(hello.host) ?? this.#add(hello.host);
+    // An agent that was restarted with other GPUs is a new host to the scheduler.
+    if (host.number !== -1 && !hasSameGpus(host.hello!, hello))
+      this.#lose(host, this.#options.monotone(), 'its GPUs have changed');
     host.hello = hello;
     host.stale = false;
     host.isRevoked = false;
@@ -265,7 +278,7 @@ export class Hosts {
     // Notices may have been lost while the host was silent, so ask for a full report.
     if (host.isSuspect) this.askReport(host);
     else if (host.number !== -1) this.#options.events.positions(host, positions);
-    else if (host.stale || host.hello.kernels.length > 0 || this.#wanted.length > 0)
+    else if (host.stale || host.hello.kernels.length > 0 || this.#hasPlaceFor(host))
       this.askReport(host);
   }
 
@@ -328,33 +341,60 @@ export class Hosts {
     return free.sort((a, b) => isEmpty(a) - isEmpty(b));
   }
 
-  /** Fills the scheduler's pending requests for hosts with connected hosts that are unused. */
+  /** Gives the scheduler the site's own hosts, and as many others as it has requested. */
   match(): void {
-    if (this.#closed) return;
-    for (const host of this.free()) {
-      if (this.#wanted.length === 0) return;
-      // An earlier `host-up` in this loop may have re-entered `match` and taken this host.
-      if (host.number !== -1) continue;
-      const own = this.#options.expected.indexOf(host.id);
-      const at = Math.max(0, this.#wanted.indexOf(own));
-      const number = this.#wanted.splice(at, 1)[0]!;
-      host.number = number;
-      host.note = { kind: 'used' };
-      // The scheduler treats this as a new host with no GPUs excluded, so forget old exclusions.
-      host.unfit.clear();
-      this.#byNumber.set(number, host);
-      // Waiting cells must not get the GPUs of cells that have kept running on a returning host.
-      const isSuspect = this.#options.events.isRecovered() && host.hello!.kernels.length > 0;
-      host.isSuspect = isSuspect;
-      this.#options.loop.post({ kind: 'host-up', host: number, ...(isSuspect && { isSuspect }) });
-      this.#excludeMissing(host, host.hello!);
-      this.#options.events.reported(host, host.hello!);
-      this.#suspect(host, false);
-    }
+    for (const host of this.free()) if (this.#hasPlaceFor(host)) this.offer(host);
+  }
+
+  #hasPlaceFor(host: LiveHost): boolean {
+    const { events } = this.#options;
+    return this.#wanted.length > 0 || (events.isOwn(host) && events.accepts(host) && this.#hasRoom);
+  }
+
+  get #hasRoom(): boolean {
+    const { state } = this.#options.loop.core;
+    return hostsInAll(state) < state.bounds.max;
+  }
+
+  /** Puts one of the `free` hosts into service, unless the site has all the hosts that it may. */
+  offer(host: LiveHost): void {
+    const { loop, expected, events, usesAllGpus } = this.#options;
+    // The `host-up` of another host may have re-entered `match` and taken this host.
+    if (this.#closed || host.number !== -1) return;
+    if (this.#wanted.length === 0 && this.#hasRoom)
+      loop.post({ kind: 'host-offered', isRunning: true });
+    const at = Math.max(0, this.#wanted.indexOf(expected.indexOf(host.id)));
+    const [number] = this.#wanted.splice(at, 1);
+    if (number === undefined) return;
+    host.number = number;
+    host.note = { kind: 'used' };
+    // The scheduler treats this as a new host with no GPUs excluded, so forget old exclusions.
+    host.unfit.clear();
+    this.#byNumber.set(number, host);
+    // Waiting cells must not get the GPUs of cells that have kept running on a returning host.
+    const isSuspect = events.isRecovered() && host.hello!.kernels.length > 0;
+    host.isSuspect = isSuspect;
+    const { state } = loop.core;
+    const isOwn = events.isOwn(host);
+    // On a site that rents, `gpusPerHost` is the size of the rented machines.
+    const isLimited = state.config.fixed && state.config.gpusPerHost > 0;
+    const requested = state.hostTypes[state.hosts[number]!.type]!;
+    const lendsAll = isOwn && usesAllGpus === 1 && !isLimited;
+    const described = describedType(state, requested, host.hello!, lendsAll);
+    loop.post({
+      kind: 'host-up',
+      host: number,
+      ...(isSuspect && { isSuspect }),
+      ...(isOwn && { isOwn }),
+      ...(described && { described }),
+    });
+    this.#excludeMissing(host, host.hello!);
+    events.reported(host, host.hello!);
+    this.#suspect(host, false);
   }
 
   /**
-   * The scheduler assumes the same GPU count on all hosts, so exclude those that this host lacks.
+   * With `gpusPerHost`, the scheduler counts that many GPUs, so exclude those that this host lacks.
    */
   #excludeMissing(host: LiveHost, { gpus }: AgentHello): void {
     const { loop, log } = this.#options;
@@ -398,12 +438,12 @@ export class Hosts {
       this.#suspect(host, true);
       if (!this.#options.events.awaits(host, silentMs)) this.#lose(host, now);
     }
-    if (this.#wanted.length > 0) this.match();
+    this.match();
   }
 
-  #lose(host: LiveHost, now: number): void {
+  #lose(host: LiveHost, now: number, why = 'it was silent for too long'): void {
     const { loop, log, events } = this.#options;
-    log.warn({ host: host.id }, 'host lost: it was silent for too long');
+    log.warn({ host: host.id }, `host lost: ${why}`);
     const { number } = host;
     this.#byNumber.delete(number);
     host.number = -1;
@@ -445,4 +485,8 @@ export class Hosts {
       if (linked)
         links.tell(id, { t: 'hosts', hosts, revoked, grants: true, ...(options && { options }) });
   }
+}
+
+function hasSameGpus(a: AgentHello, b: AgentHello): boolean {
+  return a.gpus === b.gpus && String(a.gpuModels) === String(b.gpuModels);
 }

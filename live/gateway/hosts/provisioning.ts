@@ -63,6 +63,25 @@ export class Provisioning {
     return this.#provisioner !== undefined && !(this.#provisioner instanceof HostPool);
   }
 
+  /** Whether the host belongs to the site, and is in use whenever it is connected. */
+  isOwn(_host: LiveHost): boolean {
+    return this.#provisioner === undefined;
+  }
+
+  get rentsForStandbys(): boolean {
+    return !this.startsHosts || this.#options.limits.rentsForStandbys === 1;
+  }
+
+  /** The number of further hosts that a new kernel can expect for its standby replicas. */
+  get spareHosts(): number {
+    if (this.#provisioner === undefined || !this.rentsForStandbys) return 0;
+    const { hosts } = this.#options;
+    const unused = hosts
+      .all()
+      .filter((host) => host.number === -1 && hosts.isHeard(host.id) && this.accepts(host));
+    return unused.length + (this.startsHosts ? this.#silent().length : 0);
+  }
+
   /** Whether the host may be given work. */
   accepts(host: LiveHost): boolean {
     return !this.#leaving.has(host.id) && !this.#options.drains.keepsOut(host);

@@ -1,6 +1,7 @@
 import type { State } from '../../../core/state/state.ts';
 import { counted } from '../../../core/text.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import { mayHaveSeveralVoters } from '../kernels/lifecycle/resizing.ts';
 import type { Hosts } from './hosts.ts';
 
 /**
@@ -12,8 +13,9 @@ export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): st
   if (!state.config.fixed || session === undefined || session.waitingSince === -1) return '';
   const { replicas } = session;
   const placed = replicas.filter((replica) => replica.state !== 'missing').length;
-  // The replicas of a new kernel are placed all at once. After that, a majority is enough.
-  const needed = placed === 0 ? replicas.length : Math.floor(replicas.length / 2) + 1;
+  // The replicas of a group are placed all at once. After that, a majority is enough.
+  const ofGroup = placed === 0 ? replicas.length : Math.floor(replicas.length / 2) + 1;
+  const needed = mayHaveSeveralVoters(kernel) ? ofGroup : 1;
   // The scheduler avoids a host for a while after a replica failed to start or join there, and then
   // retries by itself. Count such hosts as available, because the operator need not add any.
   const retried = session.avoided.filter(

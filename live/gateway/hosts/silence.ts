@@ -1,4 +1,3 @@
-import type { State } from '../../../core/state/state.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { gracePeriodMs } from '../../log/grace-period.ts';
 import type { Cell } from '../kernels/cell.ts';
@@ -7,7 +6,7 @@ import type { Member } from '../kernels/life.ts';
 import { hasRetries } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
-import type { LiveHost } from './hosts.ts';
+import type { Hosts, LiveHost } from './hosts.ts';
 
 /**
  * Whether any kernel still waits for a silent host. If so, gives up the replicas whose own grace
@@ -15,7 +14,7 @@ import type { LiveHost } from './hosts.ts';
  * wait as long.
  */
 export function isAwaited(
-  { loop, table, limits }: Uses<'loop' | 'table' | 'limits'>,
+  { loop, table, limits, hosts }: Uses<'loop' | 'table' | 'limits'> & { hosts: Hosts },
   { id }: LiveHost,
   silentMs: number,
   giveUp: (kernel: LiveKernel, member: Member) => void,
@@ -30,7 +29,7 @@ export function isAwaited(
       const runsHere = running?.state === 'running' && running.executor === member.member;
       const ranMs = runsHere ? loop.now() - silentMs - running.startedAt : 0;
       // A per-cell kernel's run ends with its container, so the site's only host keeps that.
-      const isKept = runsHere && kernel.isPerCell && isOneServer(loop.core.state.config);
+      const isKept = runsHere && kernel.isPerCell && hosts.isOneServer;
       if (isKept || silentMs < gracePeriodMs(gracePeriod, ranMs)) waits = true;
       else over.push([kernel, member]);
     }
@@ -40,18 +39,14 @@ export function isAwaited(
 
 /** Whether giving up the cell on a silent `host` could let its kernel or job continue elsewhere. */
 export function couldContinueElsewhere(
-  { config }: Readonly<State>,
+  hosts: Hosts,
   { meta }: LiveKernel,
   { submit }: Cell,
   host: LiveHost | undefined,
 ): boolean {
   if (meta.replicas > 1) return true;
-  if (isOneServer(config)) return false;
+  if (hosts.isOneServer) return false;
   if (meta.visits) return true;
   if (meta.sessionType === JOB_SESSION) return hasRetries(submit);
   return meta.language === 'python' && host?.hello?.store !== 'none';
-}
-
-function isOneServer({ hosts, fixed }: State['config']): boolean {
-  return fixed && hosts === 1;
 }

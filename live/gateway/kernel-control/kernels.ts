@@ -1,23 +1,27 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { basename, dirname, isAbsolute } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
-import { couldEverFit } from '../../../core/hosts/admission.ts';
+import { possibleReplicas } from '../../../core/kernels/resizing.ts';
+import { newSession } from '../../../core/state/session.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
 import type { Annotation, KernelMeta } from '../../log/entries.ts';
 import { POOLED_HASH_SEED, UNFINISHED_FORK } from '../../log/entries.ts';
 import { lagOf } from '../../log/pins.ts';
+import type { Allowance } from '../cells/allowance.ts';
 import type { Cells } from '../cells/cells.ts';
 import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { outputsOfCell } from '../delivery/shown-again.ts';
 import { specForImage, withOwnSpecs } from '../grants/environments.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import type { Provisioning } from '../hosts/provisioning.ts';
 import { hostShortage } from '../hosts/shortage.ts';
 import { lossAtShutdown, outlives } from '../kernels/detached.ts';
 import { guessText } from '../kernels/folders.ts';
 import { LiveKernel } from '../kernels/kernel.ts';
 import { Life } from '../kernels/life.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';
+import { targetReplicas } from '../kernels/lifecycle/resizing.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import type { KernelNotice } from '../kernels/pending-notices.ts';
@@ -47,15 +51,7 @@ import type { User } from '../users/people.ts';
 import type { Quotas } from '../users/quotas.ts';
 import type { ArchivedKernels } from './archived.ts';
 import type { LifecycleRunner } from './lifecycle-runner.ts';
-import {
-  failed,
-  gatewayEnded,
-  late,
-  shutDown,
-  tooFewHosts,
-  tooLarge,
-  unwanted,
-} from './not-started.ts';
+import { failed, gatewayEnded, late, shutDown, tooFewHosts, unwanted } from './not-started.ts';
 import type { Router } from './router.ts';
 
 export interface KernelsOptions
@@ -70,9 +66,8 @@ export interface KernelsOptions
   recovered: Promise<void>;
   locate: Locate;
   ownSpecs?: ((asker: SpecAsker) => Promise<KernelSpec[]>) | undefined;
-  /** number of GPUs for a kernel if neither the client nor the kernelspec specifies one */
-  defaultGpus: number;
-  replicas: number;
+  allowance: Allowance;
+  provisioning: Provisioning;
   /** whether processes of the default kernelspec are prewarmed */
   isPooled: boolean;
   quotas: Quotas;
@@ -192,24 +187,31 @@ export class Kernels implements KernelService {
     return this.#options.locate({ spec, env, user, path, name, type, id: '' });
   }
 
+  /** Gives a new kernel as many replicas as the hosts can take now. It gains the others later. */
+  #withReplicas(meta: KernelMeta): KernelMeta {
+    const { loop, provisioning } = this.#options;
+    const { state } = loop.core;
+    const target = targetReplicas(state, meta);
+    const session = newSession(meta.session, meta.need, meta.gpuType, state.now, target);
+    return { ...meta, replicas: possibleReplicas(state, session, target, provisioning.spareHosts) };
+  }
+
   async #start(
-    meta: KernelMeta,
+    wanted: KernelMeta,
     notice: KernelNotice | undefined,
     request: Pick<CreateKernel, 'isJob' | 'isTemporary' | 'onlyHost' | 'signal'> & {
       isFork?: true;
     },
   ): Promise<LiveKernel> {
-    const { table, loop, log, quotas } = this.#options;
-    quotas.admit(meta);
+    const { table, loop, log, quotas, allowance } = this.#options;
+    quotas.admit(wanted);
+    allowance.admitKernel(wanted);
+    const meta = this.#withReplicas(wanted);
     const { most } = quotas.usageOf(meta.userId).kernels;
     // Each notebook may have a temporary kernel at once, as when an editor restores its tabs.
     this.#delete(retainedBeyond(table, meta.userId, request.isTemporary ? 2 * most : most));
     const { state } = loop.core;
-    const isDeferred =
-      scalesToZero(state) &&
-      !request.isFork &&
-      !meta.visits &&
-      couldEverFit(state, meta.need, meta.gpuType);
+    const isDeferred = scalesToZero(state) && !request.isFork && !meta.visits;
     const life = isDeferred ? new Life(meta, 'archived', true) : new Life(meta);
     const kernel = new LiveKernel(life, meta.session);
     kernel.own.activity.claimedUntil = Number.POSITIVE_INFINITY;
@@ -230,9 +232,6 @@ export class Kernels implements KernelService {
     }
     loop.post({ kind: 'session-opened', ...opened });
     try {
-      const isPlaced = state.sessions[session]?.kernel === 'placed';
-      if (!(kernel.isPerCell ? couldEverFit(state, need, gpuType) : isPlaced))
-        throw tooLarge(loop, meta);
       if (!request.isJob) await this.#started(kernel, request.signal);
     } catch (error) {
       log.warn({ err: error, kernel: kernel.id }, 'a kernel did not start');
@@ -299,8 +298,7 @@ export class Kernels implements KernelService {
     // If there are too few hosts, fail after `hostsMs` instead of waiting for `startMs`.
     const isEarly = await lifecycle.until(kernel, isSettled, Math.min(hostsMs, startMs), signal);
     const shortage = hostShortage(loop.core.state, hosts, kernel);
-    if (!isEarly && !signal?.aborted && shortage !== '')
-      throw tooFewHosts(shortage, hosts.all().length < kernel.meta.replicas);
+    if (!isEarly && !signal?.aborted && shortage !== '') throw tooFewHosts(shortage);
     await lifecycle.until(kernel, isSettled, Math.max(0, startMs - hostsMs), signal);
     if (signal?.aborted) throw unwanted(kernel);
     if (kernel.isOver) throw kernel.life.isDeleted ? shutDown(kernel) : gatewayEnded();
@@ -325,7 +323,7 @@ export class Kernels implements KernelService {
     request: CreateKernel,
     place: Pick<KernelMeta, 'cwd' | 'folders'>,
   ): Promise<KernelMeta> {
-    const { table, replicas, defaultGpus, isPerCell } = this.#options;
+    const { table, allowance, isPerCell } = this.#options;
     const { user, env } = request;
     const site = await this.specs();
     const isOfSite = Object.hasOwn(site.specs, request.spec || site.default);
@@ -344,7 +342,7 @@ export class Kernels implements KernelService {
       throw new NbosError('request-invalid', found.problem, 'Repair or delete that file.');
     const { argv, env: ownEnv, language, metadata } = found.spec;
     const nbos = (metadata as { nbos?: { gpus?: unknown; gpuType?: unknown } } | undefined)?.nbos;
-    const gpus = gpusOf(env['KERNEL_GPUS'] ?? nbos?.gpus, defaultGpus);
+    const gpus = gpusOf(env['KERNEL_GPUS'] ?? nbos?.gpus, allowance.defaultGpus);
     const wished = env['KERNEL_ID'] ?? '';
     const isKnown = table.get(wished) !== undefined || table.wasRemoved(wished);
     const isFree = KERNEL_ID.test(wished) && !isKnown;
@@ -365,8 +363,7 @@ export class Kernels implements KernelService {
       ...place,
       need: needOfGpus(gpus),
       gpuType: typeof nbos?.gpuType === 'string' ? nbos.gpuType : '',
-      // Only Python state can be replicated.
-      replicas: language === 'python' && !isPerCell && !request.isJob ? replicas : 1,
+      replicas: 1,
       hashSeed: isPooled ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
       stateKey: randomBytes(32).toString('hex'),
       createdAt: Date.now(),
@@ -378,7 +375,7 @@ export class Kernels implements KernelService {
   /** The number of GPUs for a kernel of this kernelspec if the client does not specify one. */
   usualGpus({ spec }: KernelSpec): number {
     const metadata = spec['metadata'] as { nbos?: { gpus?: unknown } } | undefined;
-    return gpusOf(metadata?.nbos?.gpus, this.#options.defaultGpus);
+    return gpusOf(metadata?.nbos?.gpus, this.#options.allowance.defaultGpus);
   }
 
   list(user: User, withJobs = true): KernelModel[] {

@@ -8,6 +8,7 @@ import type { SavedFirst } from '../cells/saved-first.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { Pools } from '../hosts/prewarm-pools.ts';
+import type { Provisioning } from '../hosts/provisioning.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { View } from '../kernels/lifecycle/context.ts';
@@ -23,6 +24,7 @@ import type { Router } from './router.ts';
 export interface LifecycleRunnerOptions
   extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'waiters'> {
   hosts: Hosts;
+  provisioning: Provisioning;
   pools: Pools;
   cells: Cells;
   router: Router;
@@ -60,6 +62,7 @@ export class LifecycleRunner {
       isHeard: (host) => hosts.isHeard(host),
       hostWithStore: () =>
         hosts.all().find(({ id, hello }) => hosts.isHeard(id) && hello!.store !== 'none')?.id,
+      spareHosts: () => options.provisioning.spareHosts,
       numberOf: (host) => hosts.get(host)?.number ?? -1,
       holds: (kernel, container) =>
         table.owners.get(container) === kernel && core.containers.has(container),

@@ -1,22 +1,8 @@
 import { NbosError } from '../../../core/errors.ts';
 import { HOST_SHORTAGE_HINT, HostShortage } from '../../api/host-shortage.ts';
-import type { KernelMeta } from '../../log/entries.ts';
-import type { CoreLoop } from '../core-loop.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
 /** Errors that tell the user why a kernel could not be started. */
-
-/** The error for a kernel that asks for more GPUs than any host has. */
-export function tooLarge({ core }: CoreLoop, { need, gpuType }: KernelMeta): NbosError {
-  const types = core.state.hostTypes.filter((type) => gpuType === '' || type.gpuType === gpuType);
-  const most = Math.max(0, ...types.map(({ gpus }) => gpus));
-  const kind = gpuType === '' ? '' : `${gpuType} `;
-  return new NbosError(
-    'request-invalid',
-    `the kernel asks for ${need.gpuMillis / 1000} ${kind}GPUs, and no host has more than ${most}`,
-    'Ask for fewer, by KERNEL_GPUS or the kernelspec.',
-  );
-}
 
 /** The error for a kernel start whose client has disconnected or timed out. */
 export function unwanted({ id }: LiveKernel): NbosError {
@@ -61,9 +47,6 @@ export function late(kernel: LiveKernel, ms: number): NbosError {
   );
 }
 
-export function tooFewHosts(shortage: string, hasFewerHostsThanReplicas: boolean): NbosError {
-  const small =
-    ' If the site has only one or two hosts, start its gateway with --hosts 1 or --hosts 2.';
-  const hint = HOST_SHORTAGE_HINT + (hasFewerHostsThanReplicas ? small : '');
-  return new HostShortage(`the kernel ${shortage}`, hint);
+export function tooFewHosts(shortage: string): NbosError {
+  return new HostShortage(`the kernel ${shortage}`, HOST_SHORTAGE_HINT);
 }

@@ -22,6 +22,8 @@ export interface Member {
   ready: boolean;
   /** the replica is a voting member of the kernel's Raft group */
   joined: boolean;
+  /** a host was asked to add the replica to the Raft group, and may have done so without a reply */
+  mayVote?: true;
   /** a Raft membership change may be removing the replica, so it must not be reused */
   leaving: boolean;
   /** the replica's host was silent beyond its grace period; cleared when the host reports again */
@@ -192,6 +194,9 @@ export class Life {
   sleepAgainAt = 0;
   /** earliest time to retry a failed archiving, in ms on the monotonic clock */
   archiveAgainAt = 0;
+  /** earliest time to add replicas, after an attempt was given up */
+  growAgainAt = 0;
+  failedGrowths = 0;
   /** serial number of the latest attempt to archive the kernel, to recognize stale results */
   lastOp = 0;
 

@@ -25,11 +25,14 @@ export function openWorkloads(
   const { config } = controlPlane.loop.core.state;
   const limits = { ...WORKLOAD_LIMITS, ...given };
   const program = new Program(workloads.program);
-  const { hosts, gpusPerHost } = config;
+  const cluster = () => ({
+    hosts: config.fixed ? Math.max(1, controlPlane.hosts.all().length) : config.hosts,
+    gpusPerHost: controlPlane.allowance.mostOnOneHost(),
+  });
   const own = join(data, 'gateway', 'traces');
   return new Workloads({
     folder: join(data, 'gateway', 'workloads'),
-    traces: new Traces({ program, own, folders, cluster: { hosts, gpusPerHost }, limits }),
+    traces: new Traces({ program, own, folders, cluster, limits }),
     kernels: controlPlane.kernels,
     hostOf: (id) => {
       const kernel = controlPlane.table.get(id);

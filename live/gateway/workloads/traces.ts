@@ -25,7 +25,7 @@ export interface TracesOptions {
   /** folders that the operator named with --traces */
   folders: readonly string[];
   /** the cluster that traces are checked against */
-  cluster: { hosts: number; gpusPerHost: number };
+  cluster: () => { hosts: number; gpusPerHost: number };
   limits: WorkloadLimits;
 }
 
@@ -121,7 +121,8 @@ export class Traces {
 
   async #checked(path: string): Promise<TraceCheck> {
     const { program, cluster, limits } = this.#options;
-    const against = ['--hosts', cluster.hosts, '--gpus-per-host', cluster.gpusPerHost].map(String);
+    const { hosts, gpusPerHost } = cluster();
+    const against = ['--hosts', hosts, '--gpus-per-host', gpusPerHost].map(String);
     // Oversized cells and missing GPU types do not make a trace unusable: the admin chooses
     // `oversize` when starting a workload, and replays ask for no GPU type.
     const words = ['trace', 'check', path, '--json', '--oversize', 'clip', ...against];

@@ -226,16 +226,16 @@ async function kill(hosts: readonly string[]): Promise<void> {
 
 test('the status of a new kernel says that it lacks hosts, and counts lost hosts once', async () => {
   await create(kit);
-  await kill(['h3', 'h4']);
+  await kill(['h1', 'h2', 'h3', 'h4']);
   const created = create(kit);
   await until(() => admin.status(BOSS).kernels.length === 2, 'it waits');
-  assert.match(admin.status(BOSS).kernels[1]!.hostShortage!, /needs 3 hosts .*; 2 of 4 hosts/);
+  assert.match(admin.status(BOSS).kernels[1]!.hostShortage!, /needs 1 host .*; 0 of 4 hosts/);
   kit.agents.hello('h3');
   await created;
   assert.is(admin.status(BOSS).kernels[1]!.hostShortage, undefined);
 });
 
-test('a kernel that is recovered on the only host says that it needs a second', async () => {
+test('a kernel that is recovered on the only host runs there, and the status counts its replicas', async () => {
   stopKit(kit);
   start(3);
   const id = await create(kit);
@@ -244,13 +244,9 @@ test('a kernel that is recovered on the only host says that it needs a second', 
   kit.agents.save(id);
   await kill(['h2', 'h3']);
   assert.is(admin.status(BOSS).kernels[0]!.hostShortage, undefined, 'it needs recovery first');
-  const shortage = 'needs 2 hosts with room for it; 1 of 3 hosts is up';
-  assert.match((await admin.recover(id, { from: 'store' })).hostShortage!, shortage);
-  const cell = client.run('print 2', { cellId: 'x' });
-  assert.match(JSON.stringify(await client.reply(cell, 'display_data')), shortage);
-  assert.match(admin.status(BOSS).kernels[0]!.queue[0]!.reason, shortage);
-  kit.agents.hello('h2');
-  assert.is((await client.reply(cell))['status'], 'ok');
+  assert.is((await admin.recover(id, { from: 'store' })).hostShortage, undefined);
+  assert.is((await client.reply(client.run('print 2')))['status'], 'ok');
+  assert.match(statusText(admin.status(BOSS)), 'has 1 of 3 replicas');
 });
 
 test.run();

@@ -54,6 +54,8 @@ export interface KitOptions {
   takeGpus?: ControlPlaneOptions['takeGpus'];
   files?: ControlPlaneOptions['files'];
   locate?: ControlPlaneOptions['locate'];
+  /** the hosts that have joined before; all when left out */
+  known?: readonly string[];
   /** those whose agents are there from the start; all when left out */
   connected?: readonly string[];
 }
@@ -95,11 +97,10 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
     links: agents.links,
     log: options.log ?? LOG,
     limits: { ...GATEWAY_LIMITS, ...defaults.limits, ...FAST, ...withOneTimer(limits) },
-    hosts: agents.hosts,
+    hosts: options.known ?? agents.hosts,
     specs: () => Promise.resolve(SPECS),
     ownSpecs: async () => [{ ...SPECS.specs['python3']!, name: 'mine', isOwn: true }],
     locate: options.locate ?? (isTimeVirtual() ? locateNowhere : locateIn(WORKSPACE)),
-    defaultGpus: 1,
     takeGpus: options.takeGpus ?? defaults.takeGpus,
     clock: Date.now,
     witness,

@@ -195,13 +195,7 @@ test('where all hosts are in use one can be drained, if there are more than repl
 });
 
 test('a host that does not come in time is given up, and asked for again later', async () => {
-  start({ connected: ['h1', 'h2'], limits: { provisionMs: 100, backoffMs: 50, recoveryMs: 20 } });
-  kit.controlPlane.kernels
-    .create({
-      ...{ spec: 'python3', user: { id: 'ann', admin: false }, env: {} },
-      ...{ path: 'a', name: 'a', type: 'notebook', id: 's' },
-    })
-    .catch(() => undefined);
+  start({ connected: ['h1'], limits: { provisionMs: 100, backoffMs: 50, recoveryMs: 20 } });
   const { state } = kit.controlPlane.loop.core;
   await until(() => state.hosts.filter(({ end }) => end === 'failed').length >= 2, 'two attempts');
   kit.agents.hello('h4');

@@ -16,7 +16,7 @@ test('a host that comes and goes gets work later each time it was lost', async (
   const lost: number[] = [];
   const posted: string[] = [];
   const loop = {
-    core: { state: { hosts: [] } },
+    core: { state: { hosts: [{ type: 0, spec: { gpuMillis: 0 } }], hostTypes: [], config: { hostTypes: [] } } },
     post: ({ kind }: { kind: string }) => posted.push(kind),
   };
   const hosts = new Hosts({
@@ -36,6 +36,7 @@ test('a host that comes and goes gets work later each time it was lost', async (
         awaits: () => false,
       },
       lost: () => lost.push(nowMs),
+      isOwn: () => false,
       isMovedFrom: () => false,
     },
   });

@@ -44,7 +44,7 @@ async function opened(
   const cluster = { hosts: 2, gpusPerHost: 8 };
   open.workloads = new Workloads({
     folder: join(folder, 'workloads'),
-    traces: new Traces({ ...{ program, own, folders, cluster, limits } }),
+    traces: new Traces({ program, own, folders, cluster: () => cluster, limits }),
     hostOf: (kernel) => `host of ${kernel}`,
     system: { policy: 'notebookos', config: {} },
     address: () => ['https://0.0.0.0:1', 'secret'],

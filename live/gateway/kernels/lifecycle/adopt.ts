@@ -34,8 +34,8 @@ export function latestOf(reports: Reports): KernelReport {
  * log that started the last cell or restart counts.
  */
 function isLater(report: KernelReport, other: KernelReport): boolean {
-  const byEpoch =
-    report.meta.replicas === 1 && !report.meta.visits ? report.epoch - other.epoch : 0;
+  const hadOneLog = report.meta.replicas === 1 || other.meta.replicas === 1;
+  const byEpoch = hadOneLog && !report.meta.visits ? report.epoch - other.epoch : 0;
   return (byEpoch || report.applied - other.applied) > 0;
 }
 

@@ -4,6 +4,7 @@ import type { Change, Member } from '../life.ts';
 import { ask, type Context, tellCore } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, leave, loseContainer, othersOf, use } from './replica.ts';
+import { awaitsThirdVoter } from './resizing.ts';
 import { newProcessNotice } from './status.ts';
 import { askToVerify } from './verification.ts';
 
@@ -56,10 +57,10 @@ export function changeMembers(context: Context): void {
   const [change] = changes;
   if (change === undefined || change.isBusy || isFrozen || kernel.restoring) return;
   const { add } = change;
+  if (add !== undefined && !isMove(context, add) && awaitsThirdVoter(kernel)) return;
   // A kernel's only log is removed by a later change, once its successor is ready.
   const swaps = add !== undefined && !kernel.hasOneLog && !isMove(context, add);
-  if (swaps && change.remove?.leaving !== true)
-    change.remove = othersOf(context, add).find(({ container }) => container === -1);
+  if (swaps && change.remove?.leaving !== true) change.remove = replacedBy(context, add);
   const { remove } = change;
   const voters = votersToAsk(context, remove);
   const asked = voters[change.attempts++ % voters.length];
@@ -68,6 +69,7 @@ export function changeMembers(context: Context): void {
     effects.push({ kind: 'wait', ms: RETRY_MS, outcome: { kind: 'change-due', change } });
     return;
   }
+  if (add !== undefined) add.mayVote = true;
   if (remove !== undefined) remove.leaving = true;
   const request = {
     t: 'change-members' as const,
@@ -76,6 +78,13 @@ export function changeMembers(context: Context): void {
     ...(remove && { remove: remove.member }),
   };
   ask(context, asked.host, request, { kind: 'changed', change }, view.limits.changeMs);
+}
+
+/** The member whose place `add` takes. A group that is still growing needs all of its voters. */
+function replacedBy(context: Context, add: Member): Member | undefined {
+  const others = othersOf(context, add);
+  const isFull = others.filter(({ joined }) => joined).length >= context.kernel.meta.replicas;
+  return others.find(({ container, joined }) => container === -1 && (isFull || !joined));
 }
 
 function isWanted(context: Context, { add, remove }: Change): boolean {

@@ -15,6 +15,8 @@ export interface View {
   isHeard(host: string): boolean;
   /** a connected host that can read the store */
   hostWithStore(): string | undefined;
+  /** see `Provisioning` */
+  spareHosts(): number;
   /** the scheduler's number of the host; -1 when it is not up */
   numberOf(host: string): number;
   /** whether the container exists in the scheduler, and is assigned to this kernel */

@@ -140,12 +140,14 @@ export function failed(
   const neverWas = isAlone && replica.position === undefined && isUnused;
   if (replica.position !== undefined) replica.position.process = 'dead';
   const { changes } = kernel.life;
-  const mayVote =
-    replica.joined || changes.some(({ add, attempts }) => add === replica && attempts > 0);
-  // While a kernel with one replica moves, its group has two voters. Without this log the other
-  // would never have a majority again, so the log stays until the group has removed its member.
+  const mayVote = replica.joined || replica.mayVote;
+  // While a kernel with one replica moves or grows, its group has two voters. Without this log the
+  // other would never have a majority again, so the log stays until its member is removed.
   const voters = othersOf(context, replica).filter(({ joined }) => joined);
-  if (kernel.hasOneLog && mayVote && voters.length > 0) {
+  if (
+    mayVote &&
+    (kernel.hasOneLog ? voters.length > 0 : voters.length === 1 && !kernel.isPerCell)
+  ) {
     const hasSource = voters.some(({ container }) => container !== -1);
     if (!replica.joined || (hasSource && replica.catchUp !== undefined))
       changes.push({ remove: replica, attempts: 0, isBusy: false });

@@ -101,7 +101,8 @@ function startOne(context: Context, { container, host, pooled }: Start): boolean
   }
   // A failed migration's target may be a voter without the gateway knowing; see `failed`.
   const isRemoved = kernel.life.changes.some(({ add, remove }) => !add && remove === old);
-  if (kernel.hasOneLog && isRemoved) return false;
+  if (isRemoved && (kernel.hasOneLog || (old?.mayVote && addresses(kernel).length === 1)))
+    return false;
   if (old !== undefined) effects.push({ kind: 'discard', host, member: old.member });
   const replica = newReplica(context, host, container);
   const members = [...addresses(kernel), { member: replica.member, host }];

@@ -8,6 +8,7 @@ import { type Context, tellCore } from './context.ts';
 import type { LifeEffect, LifeEvent, Of } from './events.ts';
 import { archiving, reconcile, restEnded, wakeFirst } from './reconcile.ts';
 import { evict, leave, newReplica } from './replica.ts';
+import { resize } from './resizing.ts';
 import { beginEmpty, restart, restarted } from './restart.ts';
 import { askStore, restoreAsked, restoring } from './restore.ts';
 import { founded, started, startReplicas, stop, woken } from './starts.ts';
@@ -168,6 +169,8 @@ function tick(context: Context): void {
   const { life, isRetained } = kernel;
   const { links } = kernel.audience;
   readopt(context);
+  // The scheduler has not yet heard of a replica that `readopt` gives back.
+  if (effects.length === 0) resize(context);
   if (links.size > 0 && !isRetained) kernel.activity.seenOpen(context.dateMs);
   if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
   // A kernel with a process per cell has lost its Raft log during a restart. No host would commit

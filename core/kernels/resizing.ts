@@ -1,0 +1,66 @@
+import type { KernelResized } from '../events.ts';
+import { admitsReplica, holdsReplica } from '../hosts/admission.ts';
+import { stopContainer } from '../hosts/containers.ts';
+import { failsToStart } from '../hosts/failing.ts';
+import { mayKeepReplicas } from '../hosts/site.ts';
+import { markKernel } from '../state/marks.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import { activeCell, leaveHost, markActive, missingReplicas, stopAwaitingHosts } from './kernel.ts';
+
+/** On a live site the number of replicas is a target: a kernel has as many as its hosts allow. */
+
+/**
+ * The most replicas, up to the odd number `target`, that the kernel could have now. The result is
+ * odd too, because two Raft members stop when either fails. `spareHosts` can be had on request.
+ */
+export function possibleReplicas(
+  state: State,
+  session: Session,
+  target: number,
+  spareHosts = 0,
+): number {
+  for (let count = target; count > 1; count -= 2) {
+    const able = state.up.filter((id) => {
+      const host = state.hosts[id]!;
+      if (host.isSuspect || !mayKeepReplicas(state, host, count)) return false;
+      if (failsToStart(host) && state.now < host.failedStarts!.retryAt) return false;
+      return holdsReplica(session, id) || admitsReplica(state, host, session);
+    });
+    if (able.length + spareHosts >= count) return count;
+  }
+  return 1;
+}
+
+export function resizeKernel(state: State, { session: id, replicas, keeps }: KernelResized): void {
+  const session = state.sessions[id];
+  if (session?.state !== 'open' || session.migrations.length > 0) return;
+  session.replicaCount = replicas;
+  if (session.kernel === 'idle') return;
+  stopAwaitingHosts(state, session);
+  if (replicas < session.replicas.length) keepOnly(state, session, keeps);
+  session.replicas.push(...missingReplicas(replicas - session.replicas.length));
+  markKernel(state, id);
+  markActive(state, session);
+}
+
+function keepOnly(state: State, session: Session, keeps: number): void {
+  const kept = session.replicas.find(({ container }) => container === keeps);
+  for (const replica of session.replicas) {
+    const container = state.containers.get(replica.container);
+    if (container === undefined) continue;
+    if (replica === kept) container.replica = 0;
+    else {
+      leaveHost(state, session, replica);
+      stopContainer(state, container);
+    }
+  }
+  session.lastReplica = kept && session.replicas[session.lastReplica] === kept ? 0 : -1;
+  session.replicas = kept ? [kept] : [];
+  // The starts that failed were those of the replicas that have just been given up.
+  session.failedStarts = 0;
+  const active = activeCell(state, session);
+  if (active === undefined) return;
+  active.yielded = 0;
+  active.replica = Math.min(active.replica, 0);
+}

@@ -1,0 +1,68 @@
+import { hostTypesOf } from '../../../core/config/config.ts';
+import type { HostType } from '../../../core/config/options.ts';
+import { matchingGpus } from '../../../core/state/gpu-types.ts';
+import { MAX_DEVICES } from '../../../core/state/host.ts';
+import type { State } from '../../../core/state/state.ts';
+import type { AgentHello } from '../../wire/messages.ts';
+
+/** Turns what an agent says about its machine into a host type for the scheduler. */
+
+export type GpuList = Pick<HostType, 'gpuType' | 'gpuModels' | 'gpuSizesMb'>;
+
+/** The names and sizes of a host's first `most` GPUs; undefined unless they are real. */
+export function gpuListOf(hello: AgentHello, most = MAX_DEVICES): GpuList | undefined {
+  const gpus = (hello.gpuList ?? listOfOlderAgent(hello)).slice(0, most);
+  if (gpus.length === 0) return undefined;
+  const gpuModels = gpus.map(({ model }) => model);
+  const gpuSizesMb = gpus.map(({ memoryMb }) => memoryMb);
+  return { gpuType: [...new Set(gpuModels)].join(' + '), gpuModels, gpuSizesMb };
+}
+
+/** Agents before 0.6.0 send each distinct model once, as "NAME, SIZE GB". */
+function listOfOlderAgent({ gpus, gpuModels, gpuReport }: AgentHello) {
+  if (gpuModels === undefined) return [];
+  const model = gpuModels.length === 1 ? gpuModels[0]!.split(',')[0]! : 'GPU';
+  return Array.from({ length: gpus }, (_, gpu) => ({
+    model,
+    memoryMb: gpuReport?.gpus[gpu]?.totalMb ?? 0,
+  }));
+}
+
+/**
+ * The type of a host that takes the place of a `requested` one; undefined if that type says all
+ * that is known. Unless it `lendsAll`, the host counts as one with `gpusPerHost` GPUs.
+ */
+export function describedType(
+  { config }: State,
+  requested: HostType,
+  hello: AgentHello,
+  lendsAll: boolean,
+): HostType | undefined {
+  const real = gpuListOf(hello);
+  const hasTypes = config.hostTypes.length > 0;
+  if (real === undefined && (!lendsAll || (hasTypes && config.fixed))) return undefined;
+  const gpus = lendsAll || hasTypes ? Math.min(hello.gpus, MAX_DEVICES) : requested.gpus;
+  const configured = config.hostTypes.find(
+    (type) => type.gpus === gpus && matchingGpus(real ?? {}, type.gpuType) !== 0,
+  );
+  const nominal = hostTypesOf({ ...config, hostTypes: [], gpusPerHost: gpus })[0]!;
+  const { cpus = 0, memoryMb = 0 } = hello.machine ?? {};
+  return {
+    ...nominal,
+    // Cells book nominal cores and memory with their GPUs, which must not idle on a small machine.
+    cpuMillis: Math.max(nominal.cpuMillis, Math.round(cpus * 1000)),
+    memoryMb: Math.max(nominal.memoryMb, Math.round(memoryMb)),
+    ...configured,
+    ...gpuListOf(hello, gpus),
+    maxHosts: 0,
+  };
+}
+
+/** For example "2 × NVIDIA L4 (22 GB)". */
+export function gpuListText({ gpuModels = [], gpuSizesMb = [] }: GpuList): string {
+  const names = gpuModels.map(
+    (model, gpu) => `${model || 'GPU'} (${Math.round(gpuSizesMb[gpu]! / 1024)} GB)`,
+  );
+  const countOf = (name: string): number => names.filter((each) => each === name).length;
+  return Array.from(new Set(names), (name) => `${countOf(name)} × ${name}`).join(' and ');
+}

@@ -1,0 +1,111 @@
+import { backoffMs } from '../../../../core/backoff.ts';
+import { possibleReplicas } from '../../../../core/kernels/resizing.ts';
+import type { Session } from '../../../../core/state/session.ts';
+import type { State } from '../../../../core/state/state.ts';
+import { JOB_SESSION } from '../../../api/job-types.ts';
+import { type KernelMeta, UNFINISHED_FORK } from '../../../log/entries.ts';
+import type { LiveKernel } from '../kernel.ts';
+import type { Member } from '../life.ts';
+import { annotated } from './annotation.ts';
+import { type Context, tellCore } from './context.ts';
+import { leave } from './replica.ts';
+
+/**
+ * Gives a kernel as many replicas as the hosts allow, up to the site's target. `meta.replicas`
+ * changes first, and the scheduler follows. A kernel goes back to one replica only while no second
+ * one can have voted, so no copy that counts is ever dropped.
+ */
+
+/** A host that has spoilt one attempt would otherwise delay the kernel's cells again and again. */
+const GROW_AGAIN_MS = 2_000;
+const MAX_GROW_AGAIN_MS = 300_000;
+
+/** The number of replicas that the kernel should have. Only Python state can be replicated. */
+export function targetReplicas({ config }: State, meta: KernelMeta): number {
+  const isReplicable =
+    meta.language === 'python' && !meta.visits && meta.sessionType !== JOB_SESSION;
+  return isReplicable ? config.replicas : 1;
+}
+
+/** Reads the scheduler's state, so it must not run while the scheduler's effects are performed. */
+export function resize(context: Context): void {
+  const { kernel, view } = context;
+  const { life } = kernel;
+  const session = view.core.sessions[kernel.session];
+  if (session === undefined || session.migrations.length > 0 || kernel.isPerCell) return;
+  if (life.isFrozen || life.minority !== undefined || kernel.moving) return;
+  const replicas = mustShrink(context, session) ? 1 : grownSize(context, session);
+  if (replicas !== kernel.meta.replicas) annotated(context, { replicas });
+  if (replicas === session.replicaCount) return;
+  // The next gateway must not take a kernel with several voters for one with a single log.
+  if (replicas > session.replicaCount && life.annotation !== 'logged') return;
+  if (replicas < session.replicaCount) {
+    if (mayHaveSeveralVoters(kernel)) {
+      // An earlier gateway's change has committed late.
+      annotated(context, { replicas: session.replicaCount });
+      return;
+    }
+    if (session.replicas.some(({ state }) => state !== 'missing'))
+      life.growAgainAt =
+        context.now + backoffMs(GROW_AGAIN_MS, life.failedGrowths++, MAX_GROW_AGAIN_MS);
+    for (const each of [...kernel.members.values()]) if (!each.joined) leave(context, each);
+  }
+  const keeps = votersOf(kernel)[0]?.container ?? -1;
+  tellCore(context, { kind: 'kernel-resized', session: session.id, replicas, keeps });
+}
+
+function votersOf({ members }: LiveKernel): Member[] {
+  return [...members.values()].filter(({ joined }) => joined);
+}
+
+export function mayHaveSeveralVoters({ members }: LiveKernel): boolean {
+  return [...members.values()].filter(({ joined, mayVote }) => joined || mayVote).length > 1;
+}
+
+/** Whether the kernel waits for replicas that it cannot get, and could run with one. */
+function mustShrink({ kernel, view }: Context, session: Session): boolean {
+  const { replicas } = kernel.meta;
+  if (replicas === 1 || mayHaveSeveralVoters(kernel)) return false;
+  const [voter] = votersOf(kernel);
+  if (voter === undefined)
+    return (
+      session.waitingSince !== -1 &&
+      possibleReplicas(view.core, session, replicas, view.spareHosts()) < replicas
+    );
+  const isLacking = session.replicas.some(
+    ({ state, host }) => state === 'missing' || view.core.hosts[host]!.isSuspect,
+  );
+  return isLacking || voter.container === -1;
+}
+
+/**
+ * A kernel grows between cells: a cell that began on the only replica has told its host that
+ * nothing will ever replace it. A hibernated kernel grows once it is awake.
+ */
+function grownSize({ kernel, view, now }: Context, session: Session): number {
+  const { meta, life, members } = kernel;
+  const target = targetReplicas(view.core, meta);
+  if (meta.replicas >= target || now < life.growAgainAt) return meta.replicas;
+  const isWhole =
+    members.size === meta.replicas &&
+    life.changes.length === 0 &&
+    kernel.reachable(view.isHeard).filter(({ container }) => container !== -1).length ===
+      members.size;
+  const staysAwake =
+    kernel.front() !== undefined &&
+    !kernel.isRetained &&
+    life.sleep === 'when-idle' &&
+    !life.relief;
+  if (!isWhole || !staysAwake || kernel.isNeeded || meta.sessionType === UNFINISHED_FORK)
+    return meta.replicas;
+  return Math.max(meta.replicas, possibleReplicas(view.core, session, target));
+}
+
+/**
+ * Whether the second voter of a replicated kernel must wait until a third can follow at once. A
+ * group of two stops when either host fails.
+ */
+export function awaitsThirdVoter(kernel: LiveKernel): boolean {
+  if (kernel.meta.replicas === 1 || mayHaveSeveralVoters(kernel)) return false;
+  return kernel.life.changes.filter(({ add }) => add && add.container !== -1).length < 2;
+}
