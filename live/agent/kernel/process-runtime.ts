@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { mkdir } from 'node:fs/promises';
+import { mkdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -181,7 +181,8 @@ export class ProcessRuntime implements KernelRuntime {
 
   async start(): Promise<void> {
     const { niced, blobs } = this.#options;
-    await mkdir(blobs, { recursive: true, mode: 0o700 });
+    // Synchronous, so that the directory cannot appear after the kernel has been deleted.
+    mkdirSync(blobs, { recursive: true, mode: 0o700 });
     if (niced && !(await this.#host.place.canPrioritize()))
       await pause(this.#limits.standbyDelayMs);
     if (!niced || this.#taken !== undefined) this.#hurry.abort();

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import { existsSync, linkSync, lstatSync, mkdirSync, renameSync, unlinkSync } from 'node:fs';
+import { existsSync, linkSync, lstatSync, renameSync, unlinkSync } from 'node:fs';
 import { constants, open, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -58,15 +58,12 @@ async function takeBlob(folders: BlobFolders, hash: string): Promise<void> {
 
 /**
  * Handles ENOENT when linking a blob from the spool. Either the blob was already moved with earlier
- * changes, or the host has since deleted the blob or its directory.
+ * changes, or the host has since deleted it. A missing directory stays missing: its kernel is gone.
  */
 async function takeAgain(folders: BlobFolders, hash: string): Promise<void> {
-  const { spool, shown, blobs } = folders;
+  const { shown, blobs } = folders;
   const target = join(blobs, hash);
   if (existsSync(target)) return;
-  const isNew = !existsSync(blobs);
-  mkdirSync(blobs, { recursive: true, mode: 0o700 });
-  if (isNew && existsSync(join(spool, hash))) return takeBlob(folders, hash);
   if (!existsSync(join(shown, hash)))
     throw new NbosError('blob-lost', `${target} was deleted just as a variable needed it again`);
   linkSync(join(shown, hash), target);
