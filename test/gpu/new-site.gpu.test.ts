@@ -1,8 +1,13 @@
 // The gate's one path through a shared GPU, on the defaults of a new site.
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { NVIDIA_PLACES } from '../../live/agent/gpu/nvidia.ts';
+import { listsOwnPids } from '../../live/agent/gpu/nvidia-pids.ts';
 import { Lab } from './lab.ts';
-import { onPretend } from './one-host.ts';
+import { GPUS, onPretend } from './one-host.ts';
 
 const test = suite('a new site');
 
@@ -28,6 +33,16 @@ print(torch.cuda.get_per_process_memory_fraction())`);
     assert.is(await bob.printed('print(weights.cpu().tolist())'), '[0, 1, 2, 3]');
   } finally {
     await lab.stop();
+  }
+});
+
+onPretend(test, 'the probe of a rented container finds its own pid on driver 580', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-driver-'));
+  try {
+    writeFileSync(join(folder, 'version'), 'NVRM version: 580.65.06');
+    assert.ok(await listsOwnPids(GPUS, { ...NVIDIA_PLACES, cards: join(folder, 'gpus') }));
+  } finally {
+    rmSync(folder, { recursive: true });
   }
 });
 

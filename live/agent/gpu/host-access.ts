@@ -284,7 +284,7 @@ export class HostGpuAccess implements GpuAccess {
    */
   async #hasForeignPids(): Promise<boolean> {
     if (this.seesForeignProcesses) return false;
-    this.#listsOwnPids ??= listsOwnPids(this.uuids, this.#nvidia);
+    this.#listsOwnPids ??= listsOwnPids(this.#inventory.gpus, this.#nvidia);
     return !(await this.#listsOwnPids);
   }
 

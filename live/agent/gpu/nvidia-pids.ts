@@ -18,24 +18,24 @@ if not (cuda.cuInit(0) or cuda.cuDevicePrimaryCtxRetain(ctypes.byref(context), 0
 
 /** Whether the driver lists processes by their pids in this namespace. Without proof, false. */
 export async function listsOwnPids(
-  uuids: readonly string[],
+  gpus: readonly { index: number }[],
   places: NvidiaPlaces,
 ): Promise<boolean> {
   const text = await readFile(join(places.cards, '../version'), 'utf8').catch(() => '');
   if (!(Number(/ (\d{3})\.\d+/.exec(text)?.[1]) < OWN_PIDS_SINCE)) return true;
-  for (const uuid of uuids) {
-    const isListed = await listsProbe(uuid, places).catch(() => undefined);
+  for (const { index } of gpus) {
+    const isListed = await listsProbe(index, places).catch(() => undefined);
     if (isListed !== undefined) return isListed;
   }
   return false;
 }
 
 /** Undefined if the probe could not start CUDA, as on a full GPU. */
-async function listsProbe(uuid: string, places: NvidiaPlaces): Promise<boolean | undefined> {
+async function listsProbe(gpu: number, places: NvidiaPlaces): Promise<boolean | undefined> {
   const others = await nvidiaUsers(places);
   const probe = spawn(places.python ?? 'python3', ['-I', '-S', '-c', PROBE], {
     cwd: '/',
-    env: { ...process.env, CUDA_VISIBLE_DEVICES: uuid },
+    env: { ...process.env, CUDA_DEVICE_ORDER: 'PCI_BUS_ID', CUDA_VISIBLE_DEVICES: String(gpu) },
     stdio: ['pipe', 'pipe', 'ignore'],
     signal: AbortSignal.timeout(places.limitMs),
     killSignal: 'SIGKILL',
