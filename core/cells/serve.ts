@@ -4,8 +4,9 @@ import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../h
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { mostClaimed } from '../hosts/subscription.ts';
-import { startMove, drainTarget, whyStuck } from '../kernels/moves.ts';
+import { drainTarget, startMove, whyStuck } from '../kernels/moves.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
+import { allowedGpus } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
 import { allocate, bind } from '../state/ledger.ts';
 import { fitsIn } from '../state/resources.ts';
@@ -17,7 +18,6 @@ import { serveGang } from './gang.ts';
 import { lend, prospectOf } from './loans.ts';
 import { beginRun } from './run.ts';
 import { resume } from './suspension.ts';
-import { allowedGpus } from '../state/gpu-types.ts';
 
 /**
  * Makes one attempt to bind GPUs to an execution, on its kernel or in a container of its own.
@@ -57,7 +57,8 @@ export function serve(
 function movesToItsType(state: State, session: Session, execution: Execution): boolean {
   const suits = (host: Host | undefined): boolean =>
     host?.state === 'up' && allowedGpus(state, host, execution) !== 0;
-  if (execution.need.gpuMillis === 0 || session.pinned || !canBeginMove(state, session)) return false;
+  if (execution.need.gpuMillis === 0 || session.pinned || !canBeginMove(state, session))
+    return false;
   if (session.replicas.some(({ host }) => suits(state.hosts[host]))) return false;
   const replica = replicaToMove(state, session);
   const from = state.hosts[session.replicas[replica]!.host];

@@ -90,10 +90,7 @@ export function couldEverFit(
   need: Readonly<ResourceVector>,
   gpuType: string,
 ): boolean {
-  return (
-    state.site !== undefined ||
-    state.hostTypes.some((type) => typeHolds(type, need, gpuType))
-  );
+  return state.site !== undefined || state.hostTypes.some((type) => typeHolds(type, need, gpuType));
 }
 
 /** Whether an empty host of this type can hold `need`. */

@@ -24,8 +24,7 @@ export function hostsInAll(state: State): number {
  */
 function typeFor(state: State, need: Readonly<ResourceVector>, gpuType: string): number {
   return state.hostTypes.findIndex(
-    (type, index) =>
-      typeHolds(type, need, gpuType) && state.hostsOfType[index]! < type.maxHosts,
+    (type, index) => typeHolds(type, need, gpuType) && state.hostsOfType[index]! < type.maxHosts,
   );
 }
 

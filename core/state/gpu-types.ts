@@ -19,7 +19,7 @@ const MB_PER_UNIT: Readonly<Record<string, number>> = { g: 953, gb: 953, gib: 10
 type Gpus = Pick<HostType, 'gpuModels' | 'gpuSizesMb'>;
 
 /** The memory that a word such as `40GB` asks for; undefined for other words. */
-export function leastMbOf(word: string): number | undefined {
+function leastMbOf(word: string): number | undefined {
   const [, amount, unit] = SIZE.exec(word) ?? [];
   return unit === undefined ? undefined : Number(amount) * MB_PER_UNIT[unit.toLowerCase()]!;
 }
@@ -45,7 +45,7 @@ export function matchingGpus({ gpuModels = [], gpuSizesMb = [] }: Gpus, gpuType:
   for (const [gpu, model] of gpuModels.entries()) {
     const holds = (word: string): boolean => {
       const leastMb = leastMbOf(word);
-      return leastMb === undefined ? isNamed(model, word) : (gpuSizesMb[gpu] ?? 0) >= leastMb;
+      return isNamed(model, word) || (gpuSizesMb[gpu] ?? 0) >= (leastMb ?? Infinity);
     };
     if (words.every(holds)) matching |= 1 << gpu;
   }
@@ -72,7 +72,10 @@ export function isOfGpuType(
   host: Host,
   { gpuType, need }: Pick<Execution, 'gpuType' | 'need'>,
 ): boolean {
-  return gpuType === '' || hasGpuType(state.hostTypes[host.type]!, gpuType, need.gpuMillis, state.lendsMemory);
+  return (
+    gpuType === '' ||
+    hasGpuType(state.hostTypes[host.type]!, gpuType, need.gpuMillis, state.lendsMemory)
+  );
 }
 
 /** The bit set of the host's GPUs that the cell may get. */
@@ -88,4 +91,9 @@ export function allowedGpus(state: State, host: Host, cell: Execution): number {
 export function hasAllowedGpus(state: State, host: Host, cell: Execution, free: number): boolean {
   const allowed = allowedGpus(state, host, cell);
   return allowed === ANY_GPU || countBits(allowed & free) * 1000 >= cell.need.gpuMillis;
+}
+
+/** The `gpuType` that asks for all of these at once. */
+export function allGpuTypes(...gpuTypes: readonly (string | undefined)[]): string {
+  return gpuTypes.filter(Boolean).join(' ');
 }

@@ -74,6 +74,8 @@ export interface HostStatus {
    */
   isReserved?: true;
   replicas: number;
+  /** set while the site pays for the machine; `since` is an ISO time, and `note` has any failure */
+  rental?: { state: 'starting' | 'running' | 'releasing'; since: string };
   /** why the host is not in use, or '' */
   note: string;
   /** why this host cannot keep kernels from using GPUs not assigned to them; omitted if it can */

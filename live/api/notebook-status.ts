@@ -21,6 +21,8 @@ export const CELL_OUTPUTS = 'nbos_cell_outputs';
 export interface NotebookRequest {
   /** sets the number of GPUs for the notebook's cells, like the `%gpus` magic */
   gpus?: number;
+  /** sets the type or least size of those GPUs, such as "A100" or "40GB"; '' for any */
+  gpuType?: string;
   /** sets whether the notebook's cells have their GPU to themselves */
   wholeGpus?: boolean;
   /** hibernates the kernel like `nbos sleep`; 'force' does so even if values would be lost */
@@ -106,6 +108,10 @@ export interface NotebookStatus {
     isOnDemand?: true;
     /** whether the notebook has asked for whole GPUs; absent where cells get those anyway */
     isWhole?: boolean;
+    /** the chosen type or least size of GPU, or ''; absent if there is nothing to choose */
+    type?: string;
+    /** the models and least sizes that the site has */
+    types?: string[];
     /** other notebooks' cells may run on the GPU of the running cell */
     isShared?: true;
   };

@@ -204,6 +204,7 @@ export class ControlPlane {
       provisioner: options.provisioner,
       most: config.hosts,
       recovered: () => this.recovery.done,
+      isRecovered: () => this.recovery.isDone,
       isDiscardingOn: (host) => this.lifecycle.isDiscardingOn(host),
     });
     const pools = new Pools({ ...base, hosts });
@@ -335,6 +336,7 @@ export class ControlPlane {
       isRecovered: () => this.recovery.isDone,
       accepts: (host) => this.provisioning.accepts(host),
       isOwn: (host) => this.provisioning.isOwn(host),
+      rentedAs: ({ id }) => this.provisioning.rentals?.get(id)?.type,
       isMovedFrom: (host) => this.drains.isMovedFrom(host),
       reported: (host, hello) => {
         host.gpuReport ??= hello.gpuReport;

@@ -27,6 +27,8 @@ import { Enrolment } from './hosts/enrolment.ts';
 import { HostCommand } from './hosts/host-command.ts';
 import { HostPool } from './hosts/host-pool.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
+import { rentalsFile } from './hosts/rental-list.ts';
+import { Rentals } from './hosts/rentals.ts';
 import { HTTP_LIMITS, type HttpLimits } from './http/limits.ts';
 import { Jobs } from './jobs/jobs.ts';
 import { jobsFile } from './jobs/store.ts';
@@ -125,6 +127,10 @@ export interface GatewayOptions {
 export interface ElasticOptions {
   /** absolute path of a program that starts and stops hosts; '' if they are always connected */
   command: string;
+  /** see `HostCommandOptions` */
+  invitationOf?: ((secret: string) => string | undefined) | undefined;
+  /** the program has served a gateway before 0.6.0, which took all hosts for rented ones */
+  inheritsHosts?: boolean;
 }
 
 /** Settings that can be changed while the gateway runs. */
@@ -297,7 +303,16 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       log,
     ),
     enrolment:
-      options.site && new Enrolment({ keysFolder, keys, allowed, most, site: options.site, log }),
+      options.site &&
+      new Enrolment({
+        keysFolder,
+        keys,
+        allowed,
+        most,
+        site: options.site,
+        log,
+        rentals: controlPlane.provisioning.rentals,
+      }),
     ...{ metrics: recording.registry, workspace: options.workspace, ...ofUsers },
     ...{ enableFaults: options.enableFaults, leadership: options.leadership },
     limits: { createMs: limits.startMs + 5_000, ...options.httpLimits },
@@ -439,7 +454,7 @@ function createControlPlane(
     onBroken: (error) => options.onBroken?.(error),
     hostOptions: options.hostOptions,
     revoked: () => revokedKeys(join(options.data, 'keys')),
-    provisioner: elastic && provisionerOf(elastic, limits.provisionCommandMs, log),
+    provisioner: elastic && provisionerOf(elastic, options, limits),
     takeGpus: options.takeGpus,
     // Monotonic: setting the wall clock back would delay all of the scheduler's timers.
     clock: () => Math.floor(performance.timeOrigin + performance.now()),
@@ -449,11 +464,27 @@ function createControlPlane(
   return { controlPlane, recording };
 }
 
-function provisionerOf({ command: path }: ElasticOptions, runMs: number, log: Logger) {
+function provisionerOf(elastic: ElasticOptions, options: GatewayOptions, limits: GatewayLimits) {
+  const { command: path, invitationOf = () => undefined } = elastic;
+  const { log, leadership } = options;
+  const runMs = limits.provisionCommandMs;
   return (hosts: KnownHosts): Provisioner =>
     path === ''
       ? new HostPool(hosts)
-      : new HostCommand({ path, hosts, log, outer: process.env, runMs });
+      : new Rentals({
+          cloud: new HostCommand({ path, invitationOf, log, outer: process.env, runMs }),
+          hosts,
+          file: rentalsFile(join(options.data, 'gateway'), log),
+          // Where no other machine may join, `hosts` only lists the ids that the program can start.
+          joined: options.mostHosts === undefined ? [] : options.hosts,
+          inherited: elastic.inheritsHosts ? options.hosts : [],
+          share: async () => {
+            leadership?.check();
+            await leadership?.keep();
+          },
+          limits,
+          log,
+        });
 }
 
 /** Why a host's configuration does not match this gateway's; '' if it matches. */

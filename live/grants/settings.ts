@@ -87,7 +87,7 @@ const ENVIRONMENT = z
       .default({})
       .describe('environment variables, which every user can read'),
     gpus: z.number().min(0).max(1024).optional().describe('GPUs of a cell that names no number'),
-    gpuType: TEXT.optional().describe('type of those GPUs'),
+    gpuType: TEXT.optional().describe('type or least size of those GPUs, such as A100 or 40GB'),
     cpus: z.number().positive().optional().describe('CPUs of a kernel'),
     memoryMb: z.int().min(16).optional().describe('memory of a kernel'),
     shmMb: z.int().min(1).optional().describe('shared memory of a kernel'),

@@ -78,6 +78,12 @@ export async function allow(folder: string, name: string, publicKey: string): Pr
     );
   const before = await allowedKey(folder, name);
   if (before !== undefined && before !== publicKey) await revoke(folder, name);
+  await replaceKey(folder, name, publicKey);
+}
+
+/** Gives a name to another key. The old key can no longer connect, but invitations stay valid. */
+export async function replaceKey(folder: string, name: string, publicKey: string): Promise<void> {
+  assertName(name);
   await mkdir(join(folder, 'allowed'), { recursive: true, mode: 0o700 });
   await writeWhole(join(folder, 'allowed', name), `${publicKey}\n`, PUBLIC);
 }

@@ -15,6 +15,7 @@ const KIND = 'nbos-backup';
 const GATEWAY_FILES = [
   'removed-kernels',
   'drained-hosts.json',
+  'rented-hosts.json',
   'stored-kernels.json',
   'kernel-hosts.json',
   'quotas.json',

@@ -38,3 +38,10 @@ export function memoryParts({ totalMb, runningMb, idleMb, outsideMb }: GpuMemory
 export function gbText(mb: number): string {
   return `${(mb / 1024).toFixed(1)} GB`;
 }
+
+/**
+ * The errors of PyTorch, CuPy, JAX, TensorFlow, cuBLAS and the driver, which share no code. A match
+ * only explains an error, and counts towards a turn if the user repeats the cell twice.
+ */
+export const OUT_OF_MEMORY =
+  /out.?of.?memory|OOM when allocating|failed to allocate memory|ALLOC_FAILED|cudaErrorMemoryAllocation/i;

@@ -74,6 +74,8 @@ test('a new site with real GPUs gets auto, and other sites keep their policy', a
   ]);
   const joined = { listen: '127.0.0.1:7400', 'gpus-per-host': 4 };
   assert.equal(await policiesAfter('joined', joined, { 'min-hosts': 1 }), ['shared', 'ahead']);
+  const renting = { 'min-hosts': 1, 'provision-command': '/bin/true' };
+  assert.equal(await policiesAfter('renting', joined, renting), ['shared', 'shared']);
   assert.equal(await policiesAfter('zero', { ...joined, 'min-hosts': 0 }), ['notebookos']);
   const cluster = await describedCluster(REAL, join(folder, 'told'));
   const text = connectText({ url: 'http://127.0.0.1', token: 't', cluster, replicas: 1, data: '' });

@@ -43,11 +43,12 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/keys/invitation-list.ts': ['`keys/invitations/ID`', 'the times of an invitation'],
     'live/keys/keys.ts': ['key files in `keys/`', 'CURVE keys'],
     'live/keys/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
-    'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next four'],
+    'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next five'],
     'live/gateway/kernel-control/homes.ts': [
       '`gateway/kernel-hosts.json`',
       'the host of each kernel with one replica',
     ],
+    'live/gateway/hosts/rental-list.ts': ['`gateway/rented-hosts.json`', 'rented machines'],
     'live/gateway/hosts/drains.ts': ['`gateway/drained-hosts.json`', 'hosts out of service'],
     'live/gateway/kernel-control/archived.ts': [
       '`gateway/stored-kernels.json`',

@@ -59,7 +59,7 @@ function text(label: string): Command {
 }
 
 function choices(
-  { gpus: { each, most, canChange, isWhole } }: NotebookStatus,
+  { gpus: { each, most, canChange, isWhole, type, types = [] } }: NotebookStatus,
   change: Change,
 ): Command[] {
   if (!canChange) return [text(`Fixed when this kernel started: ${choiceText(each)}.`)];
@@ -78,7 +78,17 @@ function choices(
     execute: () => change({ wholeGpus: !isWhole }),
     isToggled: () => isWhole === true,
   };
-  return [text('GPUs per cell:'), ...items, ...(isWhole === undefined ? [] : [whole])];
+  const kinds = Array.from(new Set(['', ...types, type ?? '']), (gpuType) => ({
+    label: gpuType.replace(/^(\d+)GB$/, 'At least $1 GB') || 'Any',
+    execute: () => change({ gpuType }),
+    isToggled: () => gpuType === type,
+  }));
+  return [
+    text('GPUs per cell:'),
+    ...items,
+    ...(isWhole === undefined ? [] : [whole]),
+    ...(type === undefined ? [] : [text('Kind of GPU:'), ...kinds]),
+  ];
 }
 
 function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {

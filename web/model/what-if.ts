@@ -13,7 +13,7 @@ import { traceOf, type Work, type WorkTrace } from './work.ts';
 
 /** The recorded work and cluster that a what-if scenario is based on. */
 export interface Reality {
-  readonly parts: readonly Work[];
+  readonly parts: readonly (Work & { readonly mostGpus?: number })[];
   readonly fromMs: number;
   readonly untilMs: number;
   /** name of the policy, or path of its file */

@@ -1,6 +1,7 @@
 import { existsSync, fstatSync, readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { allGpuTypes } from '../../../core/state/gpu-types.ts';
 import { JOB_ID, type JobStatus } from '../../../live/api/job-types.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
@@ -51,7 +52,7 @@ function workOf(given: Arguments): Partial<JobRequest> {
     const gpus = gpusOfNotebook(resolve(textOf(given, 'cwd') ?? '', notebook));
     // The jobs of a sweep must not write over each other's outputs.
     const usual = parameters ? notebook.replace(/ipynb$/, '{id}.ipynb') : notebook;
-    return { kind: 'notebook', command: [notebook, output ?? usual], gpus, parameters };
+    return { kind: 'notebook', command: [notebook, output ?? usual], ...gpus, parameters };
   }
   if (notebook !== undefined || command.length === 0)
     throw new NbosError(
@@ -75,11 +76,11 @@ function workOf(given: Arguments): Partial<JobRequest> {
 }
 
 /**
- * The largest number of GPUs that any cell of the notebook requests. Returns undefined, which
+ * The type and the most GPUs that the notebook's cells request. The number is undefined, which
  * selects the gateway's default, if the file is unreadable, or if some cells request no specific
  * number and all others request less than one GPU.
  */
-function gpusOfNotebook(path: string): number | undefined {
+function gpusOfNotebook(path: string): Pick<JobRequest, 'gpus' | 'gpuType'> {
   let sources: string[];
   try {
     const { cells } = JSON.parse(readFileSync(path, 'utf8')) as { cells: Record<string, string>[] };
@@ -88,15 +89,20 @@ function gpusOfNotebook(path: string): number | undefined {
   } catch {
     // Ignore the error: the notebook may exist only on the hosts. If it is really missing or
     // damaged, the job itself reports that.
-    return undefined;
+    return {};
   }
   let usual: number | 'default' = 'default';
-  const needs = sources.map(readHints).map(({ gpus, notebookGpus }) => {
+  const hints = sources.map(readHints);
+  const types = new Set(
+    hints.flatMap(({ gpuType, notebookGpuType }) => [notebookGpuType, gpuType]),
+  );
+  const needs = hints.map(({ gpus, notebookGpus }) => {
     usual = notebookGpus ?? usual;
     return gpus ?? usual;
   });
   const most = Math.max(0, ...needs.filter((need) => need !== 'default'));
-  return most < 1 && needs.includes('default') ? undefined : most;
+  const gpus = most < 1 && needs.includes('default') ? undefined : most;
+  return { gpus, gpuType: (gpus !== 0 && allGpuTypes(...types)) || undefined };
 }
 
 /**
@@ -105,7 +111,17 @@ function gpusOfNotebook(path: string): number | undefined {
  */
 export async function openShell(given: Arguments): Promise<void> {
   if (given['kernel'] !== undefined) {
-    const ofJobs = ['gpus', 'cpus', 'memory', 'time', 'name', 'env', 'environment', 'cwd'];
+    const ofJobs = [
+      'gpus',
+      'gpu-type',
+      'cpus',
+      'memory',
+      'time',
+      'name',
+      'env',
+      'environment',
+      'cwd',
+    ];
     const extra = ofJobs.find((name) => given[name] !== undefined);
     if (extra !== undefined)
       throw new NbosError('usage', `shell: --${extra} is for a new shell`, 'Leave the kernel out.');
@@ -125,6 +141,8 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
   const body = {
     ...request,
     gpus: numberOf(given, 'gpus') ?? request.gpus,
+    gpuType:
+      textOf(given, 'gpu-type') ?? (numberOf(given, 'gpus') === 0 ? undefined : request.gpuType),
     cpus: numberOf(given, 'cpus'),
     memoryMb: memoryMbOf(given),
     timeMs: numberOf(given, 'time'),

@@ -12,6 +12,7 @@ import {
 /** Flags of `nbos run` and of `nbos shell` without a kernel. */
 export const JOB_FLAGS: OptionTable = {
   gpus: amount('gpus', 0, 'GPUs of one host, or a share of one GPU (default: as for a notebook)'),
+  'gpu-type': word('type or least size of those GPUs, such as A100, 40GB or "A100 80GB"'),
   cpus: amount(
     'cpus',
     0.1,

@@ -1,6 +1,9 @@
+import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
+import { isLoopback } from '../../../live/gateway/index.ts';
+import { invitationText, pinOf } from '../../../live/keys/invitation.ts';
 import { NONE, type Settings } from '../settings/settings.ts';
 
 /** Autoscaling settings of a live system. */
@@ -34,4 +37,19 @@ export function describedElastic(
     );
   const minHosts = Math.min(most, wanted ?? before?.minHosts ?? most);
   return minHosts === most && command === '' ? undefined : { minHosts, command };
+}
+
+/** A rented machine's invitation. Undefined if the machine would get its keys in the clear. */
+export function rentalInvitation(
+  url: string | undefined,
+  certificate: string | undefined,
+  secret: string,
+): string | undefined {
+  if (url === undefined || !(url.startsWith('https:') || isLoopback(new URL(url).hostname)))
+    return undefined;
+  return invitationText({
+    url,
+    secret,
+    pin: certificate && pinOf(new X509Certificate(certificate)),
+  });
 }

@@ -40,9 +40,11 @@ import {
   type ClusterFile,
   dataFolder,
   holdCluster,
+  readCluster,
   writeCluster,
 } from '../options/cluster-file.ts';
 import { checkWorkspace, plainSpecs } from '../options/docker-options.ts';
+import { rentalInvitation } from '../options/elastic-options.ts';
 import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
 import { labPlaces } from '../options/lab-places.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
@@ -98,11 +100,14 @@ export async function runGateway(
   const data = dataFolder(given.data);
   const described = { ...(await describedCluster(given, data)), ...kept };
   refuseOwnFolders(data, described);
+  const last = readCluster(data);
+  const inheritsHosts = Boolean(last?.elastic?.command) && last?.defaults === undefined;
   const damaged: object[] = [];
   const costs = measuredCosts(data, (fields) => damaged.push(fields));
   const measured = { ...described, config: { ...costs, ...described.config } };
   const { policy, config } = await liveConfig(measured, load);
   const http = httpOf(described, given);
+  let { tls } = http;
   let grants = described.grants ?? {};
   const { find: installed, python } = await specsOf(described, data);
   const find = async () => withEnvironments(await installed(), described.docker?.image, grants);
@@ -164,7 +169,11 @@ export async function runGateway(
       site,
       hostOptions: sendsOptionsToHosts ? limitsOfHosts(described.limits) : undefined,
       settings,
-      elastic: described.elastic,
+      elastic: described.elastic && {
+        ...described.elastic,
+        inheritsHosts,
+        invitationOf: (secret) => site && rentalInvitation(http.publicUrl, tls?.cert, secret),
+      },
       leadership: leadershipOf(described, reached.data, typed, log),
       hosts: described.hosts.map(({ id }) => id),
       ...{ policy, policyName: described.policy },
@@ -201,6 +210,7 @@ export async function runGateway(
       if (now.tls === undefined)
         grants = changedGrants(given, grants, hasProcesses, log, described.workspace);
       gateway.change(now);
+      tls = now.tls ?? tls;
       reloaded = { ...reloaded, ...now.limits };
       if (now.tls === undefined) warnOfSettings();
     };

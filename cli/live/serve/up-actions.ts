@@ -96,7 +96,9 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
 
 /** Rejects --provision-command, which would stop this whole process when it stops a host. */
 function refuseCommand(data: string): void {
-  if ((readCluster(data)?.elastic?.command ?? '') === '') return;
+  const { elastic, joins, site } = readCluster(data) ?? {};
+  // Where other machines join, this machine's host is the site's own, and is never stopped.
+  if (!elastic?.command || (joins && site)) return;
   throw new NbosError(
     'usage',
     `hosts of the system in ${data} are started by its --provision-command`,

@@ -5,16 +5,10 @@ import { isOverWithin } from '../../async/within.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { gbText } from '../../wire/gpu-memory.ts';
+import { gbText, OUT_OF_MEMORY } from '../../wire/gpu-memory.ts';
 import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
 import type { Cell } from './state.ts';
 
-/**
- * The errors of PyTorch, CuPy, JAX, TensorFlow, cuBLAS and the driver, which share no code. A match
- * only explains an error, and counts towards a turn if the user repeats the cell twice.
- */
-const OUT_OF_MEMORY =
-  /out.?of.?memory|OOM when allocating|failed to allocate memory|ALLOC_FAILED|cudaErrorMemoryAllocation/i;
 /** A script's failure does not fail the cell that runs it, and shows only in the output. */
 const PRINTED_BY_SCRIPT = ['CUDA out of memory', 'CUDA error: out of memory'];
 const TORCH_SIZES = /Tried to allocate ([\d.]+) GiB.*?total capacity of ([\d.]+) GiB/;

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import { hasGpuType } from '../../../core/state/gpu-types.ts';
+import { allGpuTypes, hasGpuType, matchingGpus } from '../../../core/state/gpu-types.ts';
 import { gpusText } from '../../../core/text.ts';
 import { type KernelMeta, usualNeed } from '../../log/entries.ts';
 import { type GpuList, gpuListOf, gpuListText } from '../hosts/description.ts';
@@ -144,9 +144,7 @@ export class Allowance {
     const lists = this.gpuLists();
     if (lists.some((list) => hasGpuType(list, gpuType, gpuMillis, state.lendsMemory))) return '';
     const texts = [...new Set(lists.map(gpuListText))].filter((text) => text !== '');
-    const isMixed = lists.some((list) =>
-      hasGpuType(list, gpuType, gpuMillis, true),
-    );
+    const isMixed = lists.some((list) => hasGpuType(list, gpuType, gpuMillis, true));
     return (
       `no host can provide ${gpusText(Math.ceil(gpuMillis / 1000) || 1)} of the kind "${gpuType}". ` +
       (texts.length === 0
@@ -154,6 +152,45 @@ export class Allowance {
         : `Hosts have: ${texts.join('; ')}.`) +
       (isMixed ? ' Only the policy shared chooses among unequal GPUs of one host.' : '')
     );
+  }
+
+  /** Why the kernel's cell cannot have GPUs of the type that its user asks for; or ''. */
+  whyNotOnType(kernel: LiveKernel, asked: string | undefined, gpuMillis: number): string {
+    if (gpuMillis === 0) return '';
+    const why = this.whyNoType(allGpuTypes(kernel.meta.gpuType, asked), gpuMillis);
+    // The hosts of a kernel's environment may only be away, which its user cannot help.
+    if (!asked) return this.whyNoType(kernel.meta.gpuType, 0) === '' ? why : '';
+    if (why !== '') return `${why} To take any GPU, run %gpus any.`;
+    const { host = '', position } = kernel.front() ?? {};
+    const hello = this.#options.hosts.get(host)?.hello;
+    const here = hello && gpuListOf(hello);
+    if (kernel.holds === '' || here === undefined) return '';
+    const matching = matchingGpus(here, asked);
+    if (matching !== 0 && (position?.kept?.cards ?? []).every((gpu) => matching & (1 << gpu)))
+      return '';
+    return `moving to a GPU of the kind "${asked}" would lose unsaved state: ${kernel.holds}. End that, or restart the kernel.`;
+  }
+
+  /** Why a new number or type of GPUs for all of a notebook's cells suits no host; or ''. */
+  whyNotChosen(
+    kernel: LiveKernel,
+    gpuMillis: number | undefined,
+    gpuType: string | undefined,
+  ): string {
+    if (gpuMillis === undefined && !gpuType) return '';
+    const checkedMillis = (gpuMillis ?? usualNeed(kernel.meta).gpuMillis) || (gpuType ? 1000 : 0);
+    return this.whyNotOnType(kernel, gpuType ?? kernel.meta.cellGpuType, checkedMillis);
+  }
+
+  /** The models and least sizes that the toolbar offers. Empty if all GPUs are alike. */
+  gpuChoices(): string[] {
+    const lists = this.gpuLists();
+    const models = new Set(lists.flatMap(({ gpuModels = [] }) => gpuModels.filter(Boolean)));
+    const sizesGb = new Set(
+      lists.flatMap(({ gpuSizesMb = [] }) => gpuSizesMb.map((mb) => Math.round(mb / 1024))),
+    );
+    const larger = [...sizesGb].sort((a, b) => a - b).slice(1);
+    return [...(models.size > 1 ? [...models].sort() : []), ...larger.map((gb) => `${gb}GB`)];
   }
 
   /**

@@ -3,6 +3,7 @@ import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/gpu.ts';
 import { hasRoomToAdopt } from '../../../core/state/room-to-adopt.ts';
 import { inBackground } from '../../async/background.ts';
+import { streamNote } from '../../jupyter/headers.ts';
 import type { StartEntry } from '../../log/entries.ts';
 import { ENDLESS_GRACE } from '../../log/grace-period.ts';
 import { ALL_LOST, asSaved, lossesOf } from '../../log/losses.ts';
@@ -11,11 +12,13 @@ import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { noteAnswered } from '../delivery/reattach.ts';
 import type { Hosts } from '../hosts/hosts.ts';
+import type { Provisioning } from '../hosts/provisioning.ts';
 import { couldContinueElsewhere } from '../hosts/silence.ts';
 import {
   type Cell,
   currentNeed,
   deviceBits,
+  headerOf,
   isUnstarted,
   type QueueEnding,
 } from '../kernels/cell.ts';
@@ -26,6 +29,7 @@ import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
 import type { Allowance } from './allowance.ts';
 import { executionOf, isSuspended, submittedAtOf } from './core-terms.ts';
+import { CellGpuTypes } from './gpu-type.ts';
 import { needFor } from './on-demand.ts';
 import type { Prompts } from './prompts.ts';
 import type { Proposals } from './proposals.ts';
@@ -40,6 +44,7 @@ import type { WaitNotices } from './wait-notices.ts';
 export interface CellsOptions
   extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'tellLife'> {
   hosts: Hosts;
+  provisioning: Provisioning;
   proposals: Proposals;
   delivery: Delivery;
   notices: WaitNotices;
@@ -63,6 +68,7 @@ const LAST_OUTPUTS_MS = 100;
  */
 export class Cells {
   readonly #sharing = new SharingTerms();
+  readonly #gpuTypes: CellGpuTypes;
   readonly #options: CellsOptions;
   /**
    * cells that were returned to the scheduler because running them on another replica could lose a
@@ -72,6 +78,7 @@ export class Cells {
 
   constructor(options: CellsOptions) {
     this.#options = options;
+    this.#gpuTypes = new CellGpuTypes(options);
   }
 
   step(kernel: LiveKernel, cell: Cell, event: CellEvent): void {
@@ -185,9 +192,12 @@ export class Cells {
     const asked = { session: kernel.session, cell: cell.cell, need: currentNeed(cell), ...moves };
     const submittedAt = submittedAtOf(loop, cell);
     const turn = loop.core.state.isFairShare && fairShareFieldsOf(cell.submit);
+    const gpuType = this.#gpuTypes.of(kernel, cell);
+    this.#options.provisioning.useSpareWith(gpuType);
     loop.post({
       kind: 'cell-submitted',
       ...asked,
+      ...(gpuType !== kernel.meta.gpuType && { gpuType }),
       ...(loop.core.state.sharesGpus && this.#sharing.of(kernel, cell)),
       ...turn,
       expectedMs: -1,
@@ -214,6 +224,9 @@ export class Cells {
     this.#options.suspensionNotices.ended(kernel, cell);
     kernel.own.line.cells.delete(cell.cell);
     this.#sharing.answered(this.#options.loop.core.state, kernel, cell);
+    const note = this.#gpuTypes.answered(kernel, cell);
+    if (note !== '')
+      delivery.broadcast(kernel, streamNote(note, headerOf(cell), kernel.id), cell.cell);
     remember(kernel, cell);
     noteAnswered(kernel, cell);
     kernel.audience.replay.decided(cell.cell);

@@ -84,19 +84,35 @@ export class Intake {
     const isUsual = need.gpuMillis > 0 && hints.gpus === undefined;
     const onDemand = isUsual && allowance.isOnDemand(kernel) && isPlainCell(request);
     const most = Math.max(onDemand ? 0 : need.gpuMillis, cellNeed?.gpuMillis ?? 0);
-    const why = hints.refusal ?? allowance.whyNot(kernel, most);
+    const cellGpuType = allowance.isPerCell ? hints.notebookGpuType : undefined;
+    const gpuType = allowance.isPerCell
+      ? (hints.gpuType ?? cellGpuType ?? kernel.meta.cellGpuType)
+      : '';
+    const why =
+      hints.refusal ??
+      (allowance.whyNot(kernel, most) ||
+        allowance.whyNotChosen(kernel, cellNeed?.gpuMillis, cellGpuType) ||
+        allowance.whyNotOnType(kernel, gpuType, onDemand && !hints.gpuType ? 0 : need.gpuMillis));
     if (why !== '') {
       refusals.refuse(kernel, link, message, why, stopsOnError(request));
       return;
     }
     if (cellNeed !== undefined) tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
+    if (cellGpuType !== undefined) tellLife(kernel, { kind: 'annotated', fields: { cellGpuType } });
     if (kernel.meta.loss && isCounted(request))
       tellLife(kernel, { kind: 'annotated', fields: { loss: '' } });
     withdrawReturn(cells, kernel);
     const cell = newCell(
       submitEntryOf(
         kernel,
-        { session, msgId, need, ...(onDemand && { onDemand }), ...request },
+        {
+          session,
+          msgId,
+          need,
+          ...(onDemand && { onDemand }),
+          ...(gpuType && { gpuType }),
+          ...request,
+        },
         message,
       ),
       link,
@@ -117,9 +133,11 @@ export class Intake {
    * Shows warnings about the cell's scheduling hints before the cell starts, because the cell may
    * now wait for a GPU that a mistyped hint was meant to avoid.
    */
-  #note(kernel: LiveKernel, cell: Cell, { notes, notebookGpus, background }: Hints): void {
+  #note(kernel: LiveKernel, cell: Cell, hints: Hints): void {
+    const { notes, background } = hints;
+    const choice = hints.notebookGpus ?? hints.notebookGpuType ?? hints.gpuType;
     const { delivery, allowance } = this.#options;
-    const all = notebookGpus === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
+    const all = choice === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
     if (background && !allowance.isFairShare) all.push(NEEDS_FAIR_SHARE);
     all.push(...missedNotes(kernel, cell));
     if (all.length === 0) return;
@@ -184,7 +202,10 @@ function chosenNeed({ meta }: LiveKernel, { notebookGpus: gpus }: Hints) {
 
 function submitEntryOf(
   kernel: LiveKernel,
-  read: Pick<SubmitEntry, 'session' | 'msgId' | 'need' | 'onDemand' | 'content' | 'metadata'>,
+  read: Pick<
+    SubmitEntry,
+    'session' | 'msgId' | 'need' | 'onDemand' | 'gpuType' | 'content' | 'metadata'
+  >,
   message: JupyterMessage,
 ): SubmitEntry {
   const last = kernel.cells.get(kernel.line.nextCell - 1);

@@ -30,6 +30,6 @@ export class Repeats {
   }
 }
 
-function hashOf(code: string): string {
+export function hashOf(code: string): string {
   return createHash('sha256').update(code.trim()).digest('base64');
 }

@@ -301,6 +301,9 @@ export class WaitNotices {
       const isTied = own?.canRestart === false || awaitsOwnGpu(state, session!, execution);
       if (isTied && isOwnGpuBusy(state, session!))
         return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);
+      const kind = execution.gpuType && ` of the kind "${execution.gpuType}"`;
+      if (kind !== '' && session!.migrations.length > 0)
+        return { lead: '', why: `the kernel is moving to a host with a GPU${kind}.` };
       let position = 1;
       for (const other of state.queue.inOrder()) {
         if (other === execution) break;
@@ -308,7 +311,7 @@ export class WaitNotices {
       }
       return {
         lead: 'waiting ',
-        why: `for ${gpusText(execution.need.gpuMillis / 1000)}, number ${position} in line.`,
+        why: `for ${gpusText(execution.need.gpuMillis / 1000)}${kind}, number ${position} in line.`,
         hint: pin,
       };
     }

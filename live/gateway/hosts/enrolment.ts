@@ -11,8 +11,9 @@ import {
   ticketOf,
 } from '../../keys/invitation.ts';
 import { InvitationList } from '../../keys/invitation-list.ts';
-import { type AllowList, allow, type KeyPair, revokedKeys } from '../../keys/keys.ts';
+import { type AllowList, allow, type KeyPair, replaceKey, revokedKeys } from '../../keys/keys.ts';
 import { sealKeyOf } from '../../stores/seal.ts';
+import type { Rentals } from './rentals.ts';
 
 export interface EnrolmentOptions {
   keysFolder: string;
@@ -22,6 +23,7 @@ export interface EnrolmentOptions {
   /** largest number of hosts whose keys may be on the allow list */
   most: number;
   site: () => Record<string, unknown>;
+  rentals?: Pick<Rentals, 'hasInvited' | 'claim'> | undefined;
   log: Logger;
 }
 
@@ -80,11 +82,24 @@ export class Enrolment {
   }
 
   async #allow({ host, key, secret }: JoinRequest): Promise<void> {
-    this.#checkInvitation(secret);
-    const { keysFolder, allowed, most, log } = this.#options;
+    const { keysFolder, allowed, most, log, rentals } = this.#options;
+    const isOneTime = rentals?.hasInvited(host, secret) === true;
+    if (!isOneTime) this.#checkInvitation(secret);
     const known = allowed.names();
-    if (known.get(host) === key) return;
     if (revokedKeys(keysFolder).includes(key)) throw revoked(host);
+    // A rented machine has a fresh disk, and so another key than the last one with its id.
+    if ((allowed.nameOf(key) ?? host) === host && rentals?.claim(host, key)) {
+      await replaceKey(keysFolder, host, key);
+      log.info({ host }, 'a rented machine has joined');
+      return;
+    }
+    if (isOneTime)
+      throw new NbosError(
+        'token-invalid',
+        'this invitation was used, or this key is that of another host',
+        'Each rented machine needs a data directory of its own.',
+      );
+    if (known.get(host) === key) return;
     if (host === SHARED_KEYS || host === 'gateway')
       throw new NbosError('change-refused', `${host} cannot be the id of a host`, `${ANOTHER_ID}.`);
     const holder = known.has(host) ? host : allowed.nameOf(key);

@@ -5,12 +5,13 @@ import type { Readable } from 'node:stream';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { isOverWithin } from '../../async/within.ts';
-import type { KnownHosts, Provisioner } from './provisioner.ts';
+import type { Cloud } from './rentals.ts';
 
 export interface HostCommandOptions {
   /** absolute path of the operator's program, run as PATH up HOST or PATH down HOST */
   path: string;
-  hosts: KnownHosts;
+  /** The value of NBOS_INVITATION for this secret; undefined if the site takes no invited hosts. */
+  invitationOf: (secret: string) => string | undefined;
   log: Logger;
   /** the gateway's environment, of which the program inherits a part */
   outer: NodeJS.ProcessEnv;
@@ -20,6 +21,8 @@ export interface HostCommandOptions {
 
 /** grace period between SIGTERM and SIGKILL */
 const END_MS = 2_000;
+/** A site may let `up` wait in a batch queue for days, but a `down` that hangs must be repeated. */
+const MAX_DOWN_MS = 600_000;
 const MOST_LINES = 200;
 const LINE_LENGTH = 500;
 /** Variables that the command inherits, besides NBOS_PROVISION_*. None is a NotebookOS secret. */
@@ -33,10 +36,8 @@ const OWN_PREFIX = 'NBOS_PROVISION_';
  * Provisions hosts with the operator's program, which starts or stops a machine and its agent. It
  * runs without a shell. A run that fails, times out or is aborted is killed with its process group.
  */
-export class HostCommand implements Provisioner {
+export class HostCommand implements Cloud {
   readonly #options: HostCommandOptions;
-  /** hosts that are being brought up */
-  readonly #coming = new Set<string>();
 
   /** @throws NbosError file-not-found */
   constructor(options: HostCommandOptions) {
@@ -52,58 +53,44 @@ export class HostCommand implements Provisioner {
     }
   }
 
-  async enable(signal: AbortSignal): Promise<{ host: string }> {
-    const { hosts } = this.#options;
-    const host = hosts.silent().find((id) => !this.#coming.has(id));
-    if (host === undefined)
-      throw new NbosError(
-        'provision-failed',
-        `no host is left to be brought up: ${hosts.described()}`,
-        'Allow more with --hosts, or enable one with nbos hosts enable HOST.',
-      );
-    this.#coming.add(host);
-    try {
-      await this.#run('up', host, signal);
-      await this.#heard(host, signal);
-      return { host };
-    } finally {
-      this.#coming.delete(host);
-    }
+  up(
+    host: string,
+    { type, secret }: Parameters<Cloud['up']>[1],
+    signal: AbortSignal,
+  ): Promise<void> {
+    const own = { NBOS_HOST_TYPE: type, NBOS_INVITATION: this.#options.invitationOf(secret) };
+    return this.#run('up', host, signal, own);
   }
 
-  /** Waits until the started host's agent connects. Stops the machine again if it does not. */
-  async #heard(host: string, signal: AbortSignal): Promise<void> {
-    const { hosts, log, path } = this.#options;
-    if (await hosts.until(() => hosts.isHeard(host), signal)) return;
-    if (signal.reason !== 'closing')
-      await this.#run('down', host, AbortSignal.timeout(this.#options.runMs)).catch((error) =>
-        log.warn({ err: error, host }, 'a host that stayed silent was not given back'),
-      );
-    throw new NbosError(
-      'provision-failed',
-      `${path} up ${host} succeeded, but no agent of ${host} has joined in time`,
-      'It must start: nbos agent --host HOST, with keys of this system.',
-    );
+  down(host: string, signal: AbortSignal): Promise<void> {
+    return this.#run('down', host, signal);
   }
 
-  async disable(host: string, signal: AbortSignal): Promise<void> {
-    await this.#run('down', host, signal);
-  }
-
-  async #run(word: 'up' | 'down', host: string, signal: AbortSignal): Promise<void> {
+  async #run(
+    word: 'up' | 'down',
+    host: string,
+    signal: AbortSignal,
+    own: NodeJS.ProcessEnv = {},
+  ): Promise<void> {
     const { path, outer, runMs, log } = this.#options;
     const what = `${path} ${word} ${host}`;
     // Give the program its own process group, so that it can be killed with its children.
     const child = spawn(path, [word, host], {
-      env: allowed(outer),
+      env: { ...allowed(outer), ...own },
       stdio: ['ignore', 'pipe', 'pipe'],
       detached: true,
     });
+    const invitation = own['NBOS_INVITATION'];
+    // A script that traces its commands prints the invitation.
+    const hidden = (line: string): string => (invitation ? line.replaceAll(invitation, '…') : line);
     for (const stream of [child.stdout, child.stderr])
-      report(stream, (line) => log.info({ host, word }, line));
+      report(stream, (line) => log.info({ host, word }, hidden(line).slice(0, LINE_LENGTH)));
     // Not AbortSignal.timeout: inside AbortSignal.any, it can be garbage collected before it fires.
     const timeout = new AbortController();
-    const timer = setTimeout(() => timeout.abort(), runMs);
+    const timer = setTimeout(
+      () => timeout.abort(),
+      word === 'up' ? runMs : Math.min(runMs, MAX_DOWN_MS),
+    );
     const how = await endOf(child, AbortSignal.any([signal, timeout.signal]));
     clearTimeout(timer);
     if (how === 'exit 0') return;
@@ -124,7 +111,7 @@ function allowed(outer: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
 function report(stream: Readable & { unref?: () => void }, tell: (line: string) => void): void {
   let lines = 0;
   createInterface({ input: stream }).on('line', (line) => {
-    if (++lines <= MOST_LINES) tell(line.slice(0, LINE_LENGTH));
+    if (++lines <= MOST_LINES) tell(line);
   });
   stream.on('error', () => undefined);
   stream.unref?.();

@@ -106,6 +106,8 @@ export interface HostEvents {
   accepts(host: LiveHost): boolean;
   /** Whether the host is in use whenever it is connected, and not only on request. */
   isOwn(host: LiveHost): boolean;
+  /** The name of the host type as which the host was rented. */
+  rentedAs?(host: LiveHost): string | undefined;
   /** Whether the host's agent is shutting down and replicas are migrating away from it. */
   isMovedFrom(host: LiveHost): boolean;
 }
@@ -159,6 +161,13 @@ export class Hosts {
     };
     this.#hosts.set(id, host);
     return host;
+  }
+
+  /** Lists a host that has not connected yet, or whose id is given to a new machine. */
+  expect(id: string): void {
+    const host = this.#hosts.get(id) ?? this.#add(id);
+    host.isRevoked = false;
+    host.losses = 0;
   }
 
   start(): void {
@@ -363,7 +372,13 @@ export class Hosts {
     if (this.#closed || host.number !== -1) return;
     if (this.#wanted.length === 0 && this.#hasRoom)
       loop.post({ kind: 'host-offered', isRunning: true });
-    const at = Math.max(0, this.#wanted.indexOf(expected.indexOf(host.id)));
+    const { state } = loop.core;
+    const type = events.rentedAs?.(host);
+    const isItsPlace = (number: number): boolean =>
+      type === undefined
+        ? number === expected.indexOf(host.id)
+        : state.hostTypes[state.hosts[number]!.type]!.name === type;
+    const at = Math.max(0, this.#wanted.findIndex(isItsPlace));
     const [number] = this.#wanted.splice(at, 1);
     if (number === undefined) return;
     host.number = number;
@@ -374,7 +389,6 @@ export class Hosts {
     // Waiting cells must not get the GPUs of cells that have kept running on a returning host.
     const isSuspect = events.isRecovered() && host.hello!.kernels.length > 0;
     host.isSuspect = isSuspect;
-    const { state } = loop.core;
     const isOwn = events.isOwn(host);
     // On a site that rents, `gpusPerHost` is the size of the rented machines.
     const isLimited = state.config.fixed && state.config.gpusPerHost > 0;

@@ -4,10 +4,11 @@
  */
 export interface Provisioner {
   /**
-   * Brings up one more host, and resolves with its id once its agent is connected.
+   * Brings up one more host, and resolves with its id once its agent is connected. `type` names
+   * the host type that the scheduler has asked for.
    * @throws NbosError provision-failed, also promptly after `signal` aborts
    */
-  enable(signal: AbortSignal): Promise<{ host: string }>;
+  enable(signal: AbortSignal, type: string): Promise<{ host: string }>;
   /**
    * Stops a host that is no longer needed.
    * @throws NbosError provision-failed, also promptly after `signal` aborts
@@ -22,6 +23,16 @@ export interface KnownHosts {
   /** ids of hosts that are neither connected nor drained */
   silent(): string[];
   isHeard(host: string): boolean;
+  /** whether the host's agent has ever reported to this gateway */
+  hasReported(host: string): boolean;
+  /** whether the scheduler uses the host, or a kernel cannot do without it */
+  isInUse(host: string): boolean;
+  /** false until the hosts have told a new gateway their kernels */
+  areKernelsKnown(): boolean;
+  /** How the host's GPUs differ from those of the named host type; '' if they do not. */
+  mismatchOf(host: string, type: string | undefined): string;
+  /** Lists a host that has not connected yet. */
+  expect(host: string): void;
   /** Resolves with true once `holds()` is true, or with false if the signal aborts first. */
   until(holds: () => boolean, signal: AbortSignal): Promise<boolean>;
   /** one line about each host, for messages */

@@ -1,12 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backoffMs } from '../../../core/backoff.ts';
+import { matchingGpus } from '../../../core/state/gpu-types.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import type { Uses } from '../shared.ts';
+import { gpuListOf, gpuListText } from './description.ts';
 import type { Drains } from './drains.ts';
 import { HostPool } from './host-pool.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
 import { noteText } from './note.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
+import { Rentals } from './rentals.ts';
 
 export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'limits' | 'waiters'> {
   hosts: Hosts;
@@ -17,6 +20,7 @@ export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'li
   most: number;
   /** resolves when it is known which hosts have kernels */
   recovered: () => Promise<void>;
+  isRecovered: () => boolean;
   /** whether the host is still removing a replica */
   isDiscardingOn: (host: string) => boolean;
 }
@@ -42,6 +46,11 @@ export class Provisioning {
       free: () => hosts.free().map(({ id }) => id),
       silent: () => this.#silent(),
       isHeard: (id) => hosts.isHeard(id),
+      hasReported: (id) => hosts.get(id)?.hello !== undefined,
+      isInUse: (id) => hosts.isUp(id) || this.dependentsOf(id).length > 0,
+      areKernelsKnown: options.isRecovered,
+      mismatchOf: (id, type) => this.#mismatchOf(id, type),
+      expect: (id) => hosts.expect(id),
       until: (holds, signal) => options.waiters.until(holds, undefined, signal),
       described: () =>
         hosts
@@ -55,7 +64,41 @@ export class Provisioning {
   }
 
   close(): void {
-    this.#closing.abort('closing');
+    this.rentals?.close();
+    this.#closing.abort();
+  }
+
+  get rentals(): Rentals | undefined {
+    return this.#provisioner instanceof Rentals ? this.#provisioner : undefined;
+  }
+
+  /** Ids of the kernels that would lose variables or a running cell if the host never returned. */
+  dependentsOf(id: string): string[] {
+    const { table, hosts } = this.#options;
+    if (hosts.get(id)?.isRevoked) return [];
+    const dependents = [...table].filter((kernel) => {
+      const voters = [...kernel.members.values()].filter(({ joined }) => joined);
+      const own = voters.find(({ host }) => host === id);
+      if (own === undefined) return false;
+      if (kernel.life.awaited === own || kernel.running?.executor === own.member) return true;
+      return (
+        voters.length > 1 &&
+        kernel.reachable((host) => hosts.isUp(host)).length * 2 <= voters.length
+      );
+    });
+    return dependents.map((kernel) => kernel.id);
+  }
+
+  /** A machine of the wrong type would make its cell ask for the next one, up to the limit. */
+  #mismatchOf(id: string, name: string | undefined): string {
+    const { hosts, loop, limits } = this.#options;
+    const { gpuType = '' } =
+      loop.core.state.config.hostTypes.find((each) => each.name === name) ?? {};
+    const hello = hosts.get(id)?.hello;
+    const real = hello && gpuListOf(hello);
+    // On older sites, `gpuType` may be a mere label.
+    if (!real || limits.usesAllGpus === 0 || matchingGpus(real, gpuType) !== 0) return '';
+    return `${id} has ${gpuListText(real)}, but hostTypes promises ${gpuType} for "${name}"`;
   }
 
   /** Whether machines can be started that have never connected. */
@@ -64,8 +107,8 @@ export class Provisioning {
   }
 
   /** Whether the host belongs to the site, and is in use whenever it is connected. */
-  isOwn(_host: LiveHost): boolean {
-    return this.#provisioner === undefined;
+  isOwn({ id }: LiveHost): boolean {
+    return this.rentals ? this.rentals.get(id) === undefined : this.#provisioner === undefined;
   }
 
   get rentsForStandbys(): boolean {
@@ -79,18 +122,22 @@ export class Provisioning {
     const unused = hosts
       .all()
       .filter((host) => host.number === -1 && hosts.isHeard(host.id) && this.accepts(host));
-    return unused.length + (this.startsHosts ? this.#silent().length : 0);
+    return (
+      unused.length +
+      (this.startsHosts ? this.#silent().filter((id) => !hosts.get(id)?.isLost).length : 0)
+    );
   }
 
   /** Whether the host may be given work. */
   accepts(host: LiveHost): boolean {
+    if (this.rentals?.accepts(host.id) === false) return false;
     return !this.#leaving.has(host.id) && !this.#options.drains.keepsOut(host);
   }
 
   /** Ids of hosts that could be started: known ones first, then h1, h2, … up to `most`. */
   #silent(): string[] {
     const { hosts, drains, most } = this.#options;
-    const known = hosts.all().map(({ id }) => id);
+    const known = hosts.all().flatMap(({ id, isRevoked }) => (isRevoked ? [] : id));
     const others = Array.from({ length: most }, (_, at) => `h${at + 1}`);
     const ids = [...new Set([...known, ...others])].slice(0, Math.max(most, known.length));
     return ids.filter(
@@ -124,21 +171,31 @@ export class Provisioning {
     if (!hosts.isWanted(number)) return;
     if (this.#failures > 0)
       await sleep(backoffMs(firstMs, this.#failures - 1, mostBackoffMs), undefined, closing);
-    const signal = AbortSignal.any([closing.signal, AbortSignal.timeout(provisionMs)]);
+    // Not AbortSignal.timeout: inside AbortSignal.any, it can be garbage collected before it fires.
+    const timeout = new AbortController();
+    const timer = setTimeout(() => timeout.abort(), provisionMs).unref();
+    const signal = AbortSignal.any([closing.signal, timeout.signal]);
+    await this.#fill(number, provisioner, signal).finally(() => clearTimeout(timer));
+    this.#failures = 0;
+  }
+
+  async #fill(number: number, provisioner: Provisioner, signal: AbortSignal): Promise<void> {
+    const { hosts, waiters, loop } = this.#options;
+    const { state } = loop.core;
+    const { name } = state.hostTypes[state.hosts[number]!.type]!;
     // Stop when the gateway closes: hosts are then no longer assigned, so this loop would spin.
-    while (hosts.isWanted(number) && !closing.signal.aborted) {
+    while (hosts.isWanted(number) && !this.#closing.signal.aborted) {
+      signal.throwIfAborted();
       this.#underWay++;
-      await provisioner.enable(signal).finally(() => this.#underWay--);
+      await provisioner.enable(signal, name).finally(() => this.#underWay--);
       // The new host may be assigned to another pending request. The loop then tries again.
       hosts.match();
       // If another request took the new host, the host being started for that request can serve
       // this one. So start a further host only when fewer are starting than are needed.
-      const { waiters, loop } = this.#options;
       const isDue = (): boolean =>
         !hosts.isWanted(number) || this.#underWay < loop.core.state.pending.length;
       if (this.startsHosts) await waiters.until(isDue, undefined, signal);
     }
-    this.#failures = 0;
   }
 
   /** Handles a host that the scheduler no longer needs: waits until it is empty, then stops it. */
@@ -177,7 +234,7 @@ export class Provisioning {
       await this.#provisioner?.disable(host.id, limit);
       // The agent may live on briefly after the provisioning program's `down` command. Wait until
       // it is silent, so that it does not get the next kernel.
-      if (this.startsHosts && scalesToZero(loop.core.state))
+      if (this.startsHosts && !this.isOwn(host) && scalesToZero(loop.core.state))
         for (
           const end = performance.now() + releaseMs;
           hosts.isHeard(host.id) && performance.now() < end;
@@ -203,23 +260,37 @@ export class Provisioning {
    */
   idle(host: LiveHost): void {
     const { drains, hosts, loop } = this.#options;
-    if (this.#provisioner === undefined || this.#leaving.has(host.id)) return;
+    if (this.isOwn(host) || this.#leaving.has(host.id) || this.rentals?.accepts(host.id) === false)
+      return;
     // The scheduler stops only hosts that it knows. So also offer it a host that came up after it
     // was no longer needed, or that host would keep running.
     const isSurplus = this.startsHosts && scalesToZero(loop.core.state) && this.accepts(host);
-    if (host.hello!.kernels.length > 0 || isSurplus) {
-      loop.post({ kind: 'host-offered' });
-      hosts.match();
-    }
+    // A request that this host could not fill at once would rent another machine.
+    if ((host.hello!.kernels.length > 0 || isSurplus) && hosts.free().includes(host))
+      hosts.offer(host);
     if (host.number === -1 && !drains.has(host.id) && this.accepts(host))
       host.note = { kind: 'unneeded' };
+  }
+
+  /** Brings a connected spare host into use, if it has a type of GPU that no host in use has. */
+  useSpareWith(gpuType: string): void {
+    const { hosts } = this.#options;
+    if (gpuType === '' || this.#provisioner === undefined) return;
+    const suits = ({ hello }: LiveHost): boolean =>
+      matchingGpus(gpuListOf(hello!) ?? {}, gpuType) !== 0;
+    // Deferred, because the scheduler may be in the middle of a step.
+    queueMicrotask(() => {
+      const spare = hosts.free().find(suits);
+      if (spare && !hosts.all().some((host) => host.number !== -1 && suits(host)))
+        hosts.offer(spare);
+    });
   }
 
   /** Offers the scheduler a host that an operator has enabled. */
   enable(host: LiveHost): void {
     const { hosts, loop } = this.#options;
     hosts.match();
-    if (host.number === -1 && hosts.isHeard(host.id) && this.#provisioner !== undefined)
+    if (host.number === -1 && hosts.isHeard(host.id) && !this.isOwn(host) && this.accepts(host))
       loop.post({ kind: 'host-offered' });
   }
 }

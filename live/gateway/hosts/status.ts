@@ -6,6 +6,7 @@ import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from './hosts.ts';
 import { isShort } from './memory-plan.ts';
 import { noteText } from './note.ts';
+import type { Rental } from './rental-list.ts';
 import { unfitNote } from './unfit-gpus.ts';
 
 /** A host's status, for the admin API. Errors are for administrators: they can quote a user's kernel. */
@@ -19,6 +20,7 @@ export function hostStatus(
   const state = stateOf(controlPlane, host);
   const replicas = allocated?.containers.length ?? 0;
   const unguardedGpus = hello && (hello.unguardedGpus ?? host.vitals?.unguardedGpus);
+  const rental = controlPlane.provisioning.rentals?.get(id);
   return {
     id,
     pid: hello?.pid ?? 0,
@@ -36,8 +38,15 @@ export function hostStatus(
     ...(controlPlane.drains.has(id) ? { isDrained: true } : {}),
     ...(host.isSuspect ? { isSuspect: true } : {}),
     replicas,
+    ...(rental &&
+      rental.state !== 'released' && {
+        rental: { state: rental.state, since: new Date(rental.since).toISOString() },
+      }),
     note: [
-      noteOf(controlPlane, host, state, replicas),
+      rental && rentalNote(controlPlane, rental),
+      showsErrors && rental?.failure,
+      (rental === undefined || rental.state === 'running' || number !== -1) &&
+        noteOf(controlPlane, host, state, replicas),
       state === 'failing' && failureNote(controlPlane, host, showsErrors),
       unfitNote(host),
       diskNote(controlPlane, host),
@@ -47,6 +56,18 @@ export function hostStatus(
       .join('; '),
     ...(unguardedGpus === undefined ? {} : { unguardedGpus }),
   };
+}
+
+function rentalNote({ provisioning, hosts }: ControlPlane, { host, state, since }: Rental): string {
+  if (state === 'released') return 'given back';
+  const rented = `rented since ${new Date(since).toISOString().slice(0, 16)}Z`;
+  if (state === 'starting') return `${rented}, starting`;
+  if (state === 'releasing') return `${rented}, until down succeeds`;
+  const kernels = hosts.isUp(host)
+    ? []
+    : provisioning.dependentsOf(host).map((id) => id.slice(0, 8));
+  if (kernels.length === 0) return rented;
+  return `${rented}, and kept for the kernels ${kernels.join(', ')}; nbos hosts revoke ${host} gives it up`;
 }
 
 /** The status fields about running, excluded and reserved GPUs. */

@@ -1,4 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
+import { allGpuTypes } from '../../../core/state/gpu-types.ts';
 import { gpusText } from '../../../core/text.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import { needOfGpus } from '../kernels/request.ts';
@@ -6,7 +7,7 @@ import { GATEWAY_LIMITS, type GatewayLimits } from '../limits.ts';
 import type { User } from '../users/people.ts';
 import type { JobRecord, JobRequest } from './record.ts';
 import { rulesOf } from './roles.ts';
-import { fitsOn, machineOf, sizeText } from './room.ts';
+import { fitsOn, hasGpusFor, machineOf, sizeText } from './room.ts';
 
 /** Refuses at submission the jobs that could never run, since an accepted job waits for ever. */
 
@@ -37,7 +38,10 @@ export async function environmentOf({ kernels }: ControlPlane, request: JobReque
       `Give --environment one of: ${names.join(', ')}.`,
     );
   const gpus = request.gpus ?? kernels.usualGpus(specs[environment]!);
-  return { environment, gpus: needOfGpus(gpus).gpuMillis / 1000 };
+  if (request.gpuType && gpus === 0)
+    throw new NbosError('request-invalid', '--gpu-type is for a job with GPUs', 'Add --gpus 1.');
+  const gpuType = allGpuTypes(kernels.usualGpuType(specs[environment]!), request.gpuType);
+  return { environment, gpuType, gpus: needOfGpus(gpus).gpuMillis / 1000 };
 }
 
 /**
@@ -91,8 +95,10 @@ function refuseTooLarge({ allowance, hosts }: ControlPlane, job: JobRecord): voi
       `${gpusText(job.gpus)} cannot be provided: no host has more than ${most}`,
       'Ask for fewer with --gpus.',
     );
+  const why = allowance.whyNoType(job.gpuType ?? '', job.gpus * 1000);
+  if (why !== '') throw new NbosError('request-invalid', why, 'Change --gpu-type or --gpus.');
   const machines = hosts.all().flatMap((host) => machineOf(host) ?? []);
-  const able = machines.filter(({ gpus }) => gpus >= job.gpus);
+  const able = machines.filter((machine) => hasGpusFor(machine, job));
   if (able.length === 0 || able.some((machine) => fitsOn(machine, job))) return;
   throw new NbosError(
     'request-invalid',

@@ -294,6 +294,7 @@ export class Job {
         kernel,
         isJob: true,
         onlyHost,
+        gpuType: this.record.gpuType,
       });
     } catch (error) {
       const cause = (error as NbosError).code === 'quota' ? 'quota' : 'start-failed';

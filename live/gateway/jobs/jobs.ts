@@ -128,7 +128,7 @@ export class Jobs {
     clientFolder = '',
   ): Promise<Job> {
     const { controlPlane, locate } = this.#options;
-    const { environment, gpus } = await environmentOf(controlPlane, request, user);
+    const { environment, gpus, gpuType } = await environmentOf(controlPlane, request, user);
     const env = { KERNEL_WORKING_DIR: request.cwd };
     const place = { spec: '', user, env, path: '', name: '', type: '', id: '' };
     const { folder, folderId } = await locate(place);
@@ -159,6 +159,7 @@ export class Jobs {
       user,
       environment,
       gpus,
+      ...(gpuType && { gpuType }),
       ...(sharesGpu(controlPlane, request, gpus) && { sharesGpu: true }),
       cwd: folder.cwd,
       kernel: newKernelId(id),

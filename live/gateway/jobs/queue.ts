@@ -70,7 +70,7 @@ export class QueuePass {
       const likeness = isOrdered
         ? [failing.includes(environment) && environment]
         : [gpus, cpus, memoryMb, kind, environment];
-      const key = [background, ...likeness].join('\0');
+      const key = [background, job.record.gpuType, ...likeness].join('\0');
       const ahead = lines.get(key) ?? [];
       lines.set(key, ahead);
       const { phase, place } = job.machine;

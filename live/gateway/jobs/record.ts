@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
 import { CLOSED_FOR, END_CAUSES, JOB_ID } from '../../api/job-types.ts';
 import { RESERVED_VARIABLES, VARIABLE_NAME } from '../../grants/grant.ts';
+import { GPU_TYPE } from '../kernels/request.ts';
 
 const COMMAND_CHARS = 16_384;
 const TEXT = z.string().refine((text) => !text.includes('\0'), 'has a NUL');
@@ -39,6 +40,7 @@ const FIELDS = z.strictObject({
   /** name of a kernelspec; '' for the default */
   environment: z.string().max(256).default(''),
   gpus: z.number().min(0).max(1024).optional(),
+  gpuType: GPU_TYPE.optional(),
   /** the cores and memory that the job requests; the defaults depend on its host */
   cpus: z.number().min(0.1).max(100_000).optional(),
   memoryMb: z.int().min(1).optional(),
@@ -84,6 +86,8 @@ const RECORD = z.object({
   kernel: z.string(),
   /** whether the command may have begun in the current attempt's kernel */
   isSent: z.boolean(),
+  /** the requested type of GPU, together with that of the job's environment */
+  gpuType: z.string().optional(),
   /** the name of a terminal in JupyterLab */
   labName: z.string().optional(),
   /** the terminal's shell has ended or is being hung up, but its programs may go on */

@@ -1,6 +1,8 @@
 import { isBackedOff } from '../../../core/hosts/failing.ts';
+import { hasGpuType } from '../../../core/state/gpu-types.ts';
 import { counted } from '../../../core/text.ts';
 import type { ControlPlane } from '../control-plane.ts';
+import { type GpuList, gpuListOf } from '../hosts/description.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import type { JobRecord } from './record.ts';
 import { type RoleFields, rulesOf } from './roles.ts';
@@ -21,14 +23,14 @@ export interface Size {
   readonly memoryMb: number;
 }
 
-type Machine = Size & { readonly gpus: number };
-type Asked = RoleFields & Pick<JobRecord, 'cpus' | 'memoryMb'>;
+type Machine = Size & { readonly gpus: number; readonly gpuList?: GpuList | undefined };
+type Asked = RoleFields & Pick<JobRecord, 'cpus' | 'memoryMb' | 'gpuType'>;
 
 /** Agents of 0.3.0 report only nominal sizes. */
 export function machineOf(host: LiveHost | undefined): Machine | undefined {
   if (host?.hello === undefined) return undefined;
   const { gpus, cpuMillis, memoryMb, machine } = host.hello;
-  return { gpus, cpus: cpuMillis / 1000, memoryMb, ...machine };
+  return { gpus, gpuList: gpuListOf(host.hello), cpus: cpuMillis / 1000, memoryMb, ...machine };
 }
 
 /** What a job requests of a machine, with the defaults filled in. */
@@ -57,9 +59,16 @@ function bookingOn(machine: Machine, job: Asked): Size {
   return { cpus: job.cpus ?? 0, memoryMb: job.memoryMb ?? 0 };
 }
 
+export function hasGpusFor({ gpus, gpuList }: Machine, job: Asked): boolean {
+  if (job.gpus > gpus) return false;
+  if (!job.gpuType) return true;
+  // Only the scheduler knows the configured types of simulated GPUs.
+  return gpuList === undefined ? gpus > 0 : hasGpuType(gpuList, job.gpuType, job.gpus * 1000, true);
+}
+
 export function fitsOn(machine: Machine, job: Asked, free: Size = machine): boolean {
   const { cpus, memoryMb } = bookingOn(machine, job);
-  return job.gpus <= machine.gpus && cpus <= free.cpus + ROUNDING && memoryMb <= free.memoryMb;
+  return hasGpusFor(machine, job) && cpus <= free.cpus + ROUNDING && memoryMb <= free.memoryMb;
 }
 
 export function sizeText({ cpus, memoryMb }: Pick<Asked, 'cpus' | 'memoryMb'>): string {

@@ -205,7 +205,9 @@ export class Kernels implements KernelService {
   ): Promise<LiveKernel> {
     const { table, loop, log, quotas, allowance } = this.#options;
     quotas.admit(wanted);
-    allowance.admitKernel(wanted);
+    // A job was checked when it was submitted, and waits if its hosts are away now.
+    if (!request.isJob) allowance.admitKernel(wanted);
+    this.#options.provisioning.useSpareWith(wanted.gpuType);
     const meta = this.#withReplicas(wanted);
     const { most } = quotas.usageOf(meta.userId).kernels;
     // Each notebook may have a temporary kernel at once, as when an editor restores its tabs.
@@ -341,7 +343,7 @@ export class Kernels implements KernelService {
     if (found.problem !== undefined)
       throw new NbosError('request-invalid', found.problem, 'Repair or delete that file.');
     const { argv, env: ownEnv, language, metadata } = found.spec;
-    const nbos = (metadata as { nbos?: { gpus?: unknown; gpuType?: unknown } } | undefined)?.nbos;
+    const nbos = (metadata as { nbos?: { gpus?: unknown } } | undefined)?.nbos;
     const gpus = gpusOf(env['KERNEL_GPUS'] ?? nbos?.gpus, allowance.defaultGpus);
     const wished = env['KERNEL_ID'] ?? '';
     const isKnown = table.get(wished) !== undefined || table.wasRemoved(wished);
@@ -362,7 +364,7 @@ export class Kernels implements KernelService {
       env: { ...(ownEnv as Record<string, string> | undefined), ...env },
       ...place,
       need: needOfGpus(gpus),
-      gpuType: typeof nbos?.gpuType === 'string' ? nbos.gpuType : '',
+      gpuType: request.gpuType ?? this.usualGpuType(found),
       replicas: 1,
       hashSeed: isPooled ? POOLED_HASH_SEED : randomBytes(4).readUInt32LE(),
       stateKey: randomBytes(32).toString('hex'),
@@ -376,6 +378,12 @@ export class Kernels implements KernelService {
   usualGpus({ spec }: KernelSpec): number {
     const metadata = spec['metadata'] as { nbos?: { gpus?: unknown } } | undefined;
     return gpusOf(metadata?.nbos?.gpus, this.#options.allowance.defaultGpus);
+  }
+
+  /** The type of GPU that a kernelspec asks for; '' for any. */
+  usualGpuType({ spec }: KernelSpec): string {
+    const type = (spec['metadata'] as { nbos?: { gpuType?: unknown } } | undefined)?.nbos?.gpuType;
+    return typeof type === 'string' ? type : '';
   }
 
   list(user: User, withJobs = true): KernelModel[] {
@@ -453,10 +461,14 @@ export class Kernels implements KernelService {
     await this.#note(kernel, { kind: 'annotated', fields: { jupyterSession: '' } });
   }
 
-  #bequeath({ userId, cellNeed, wholeGpus, keepsRunning }: KernelMeta, successor: string): void {
+  #bequeath(
+    { userId, cellNeed, cellGpuType, wholeGpus, keepsRunning }: KernelMeta,
+    successor: string,
+  ): void {
     const all = this.#inheritances;
     all.set(`${userId}\0${successor}`, {
       ...(cellNeed && { cellNeed }),
+      ...(cellGpuType && { cellGpuType }),
       ...(wholeGpus && { wholeGpus }),
       ...(keepsRunning && { keepsRunning }),
     });

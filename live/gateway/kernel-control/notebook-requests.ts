@@ -25,7 +25,7 @@ import { cellOutputs, followersWith, reattachCells } from '../delivery/reattach.
 import { currentNeed } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
-import { needOfGpus } from '../kernels/request.ts';
+import { GPU_TYPE, needOfGpus } from '../kernels/request.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
 import type { User } from '../users/people.ts';
@@ -48,6 +48,7 @@ export const FORK = z.strictObject({
 
 const REQUEST = z.object({
   gpus: z.number().min(0).max(1024).optional(),
+  gpuType: GPU_TYPE.optional(),
   hibernate: z.literal([true, 'force']).optional(),
   wholeGpus: z.boolean().optional(),
   keepsRunning: z.boolean().optional(),
@@ -144,19 +145,25 @@ export class NotebookRequests {
     if (request === undefined)
       throw new NbosError(
         'request-invalid',
-        'expected {}, {"gpus": NUMBER}, {"wholeGpus": BOOLEAN}, {"keepsRunning": BOOLEAN} or {"hibernate": true or "force"}',
+        'expected {}, {"gpus": NUMBER}, {"gpuType": TEXT}, {"wholeGpus": BOOLEAN}, {"keepsRunning": BOOLEAN} or {"hibernate": true or "force"}',
       );
     const { keepsRunning, wholeGpus } = request;
     if (wholeGpus !== undefined) tellLife(kernel, { kind: 'annotated', fields: { wholeGpus } });
     if (keepsRunning !== undefined)
       tellLife(kernel, { kind: 'annotated', fields: { keepsRunning } });
-    if (request.gpus !== undefined) {
-      const cellNeed = needOfGpus(request.gpus);
+    const { gpus, gpuType: cellGpuType } = request;
+    if (gpus !== undefined || cellGpuType !== undefined) {
+      const cellNeed = gpus === undefined ? undefined : needOfGpus(gpus);
       const why = allowance.isPerCell
-        ? allowance.whyNot(kernel, cellNeed.gpuMillis)
+        ? allowance.whyNot(kernel, cellNeed?.gpuMillis ?? 0) ||
+          allowance.whyNotChosen(kernel, cellNeed?.gpuMillis, cellGpuType)
         : 'this kernel keeps the GPUs that it was started with';
       if (why !== '') throw new NbosError('request-refused', why);
-      tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
+      const fields = {
+        ...(cellNeed && { cellNeed }),
+        ...(cellGpuType !== undefined && { cellGpuType }),
+      };
+      tellLife(kernel, { kind: 'annotated', fields });
     }
     if (request.hibernate === undefined || this.#hibernating.has(kernel)) return request;
     this.#hibernating.add(kernel);
@@ -219,7 +226,12 @@ export class NotebookRequests {
     const shared = host &&
       processIn(host, execution.container)?.claim && { isShared: true as const };
     const most = allowance.most(kernel);
-    return { each, asked, held, most, canChange, ...onDemand, ...whole, ...shared };
+    const types = allowance.gpuChoices();
+    const choice = (types.length > 0 || meta.cellGpuType) && {
+      type: meta.cellGpuType ?? '',
+      types,
+    };
+    return { each, asked, held, most, canChange, ...choice, ...onDemand, ...whole, ...shared };
   }
 }
 

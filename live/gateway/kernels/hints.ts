@@ -17,6 +17,10 @@ export interface Hints {
    * the kernel was started with.
    */
   notebookGpus?: number | 'default';
+  /** the type or least size of this cell's GPUs, such as "A100 80GB"; '' for any */
+  gpuType?: string;
+  /** the same from `%gpus`, for this cell and later ones */
+  notebookGpuType?: string;
   /** the cell has no code but `%gpus`, or is a history command such as `%undo` */
   isOnlyMagic?: true;
   /** why the cell is refused: a magic is malformed */
@@ -45,7 +49,10 @@ const QUERY = /nbos\.(status|output)\((cell=)?(-?\d+)?\)(\[['"]\w+['"]\])*/.sour
 const QUERY_STATEMENT = new RegExp(
   `^(importnbos|(\\w+=)?${QUERY}|(p?print|display)\\(${QUERY}\\)|)$`,
 );
-const A_NUMBER = 'a number of GPUs, such as 0, 0.5 or 2';
+const A_NUMBER = 'a number of GPUs, such as 0, 0.5 or 2, a type such as A100, a size such as 40GB';
+const NAMED_TYPE = /^type=(\w[\w.-]*)$/;
+/** Without `type=`, a word needs a letter and a digit, so that typing errors are still refused. */
+const BARE_TYPE = /^(any|(?=.*\d)(?=.*[a-zA-Z])\w[\w.-]*)$/;
 
 /**
  * Parses a cell's scheduling hints. `# nbos:` comments and `%%gpus` apply only above the first line
@@ -123,9 +130,26 @@ function rounded(hints: Hints, gpus: number): number {
   return Math.ceil(gpus);
 }
 
+/** Separates the words that name a type or least size of GPU from the others. */
+function splitTypes(
+  words: readonly string[],
+  mayBeBare: boolean,
+): { gpuType?: string; others: string[] } {
+  const typeOf = (word: string): string | undefined =>
+    (NAMED_TYPE.exec(word) ?? (mayBeBare ? BARE_TYPE.exec(word) : null))?.[1];
+  const types = words.flatMap((word) => typeOf(word) ?? []);
+  return {
+    ...(types.length > 0 && { gpuType: types.filter((type) => type !== 'any').join(' ') }),
+    others: words.filter((word) => typeOf(word) === undefined),
+  };
+}
+
 /** Applies the words that are valid hints, and returns the others. */
-function takeWords(hints: Hints, words: readonly string[], prefix: RegExp): string[] {
-  return words.filter((word) => {
+function takeWords(hints: Hints, words: readonly string[], mayBeBare: boolean): string[] {
+  const prefix = mayBeBare ? /^(gpus=)?/ : /^gpus=/;
+  const { gpuType, others } = splitTypes(words, mayBeBare);
+  if (gpuType !== undefined) hints.gpuType = gpuType;
+  return others.filter((word) => {
     const gpus = prefix.test(word) ? gpusOf(word.replace(prefix, '')) : undefined;
     if (gpus !== undefined) hints.gpus = rounded(hints, gpus);
     else if (word === 'background' || word === 'detach') hints[word] = true;
@@ -137,28 +161,32 @@ function takeWords(hints: Hints, words: readonly string[], prefix: RegExp): stri
 function cellMagic(hints: Hints, line: string, text: string, isHead: boolean): void {
   const words = wordsOf(text);
   if (!isHead) hints.refusal ??= `"${line}" must stand above the cell's first line of code`;
-  else if (words.length === 0 || takeWords(hints, words, /^(gpus=)?/).length > 0)
-    hints.refusal ??= `"${line}": expected ${A_NUMBER}, or "background", or both`;
+  else if (words.length === 0 || takeWords(hints, words, true).length > 0)
+    hints.refusal ??= `"${line}": expected ${A_NUMBER}, or "background"`;
 }
 
 function lineMagic(hints: Hints, line: string, text: string, isIndented: boolean): void {
-  const [word, ...more] = wordsOf(text);
-  // Without a number, the magic only shows the kernel's status.
-  if (word === undefined) return;
+  const { gpuType, others } = splitTypes(wordsOf(text), true);
+  const [word = '', ...more] = others;
+  // Without arguments, the magic only shows the kernel's status.
+  if (word === '' && gpuType === undefined) return;
   const gpus = word === 'default' ? word : gpusOf(word);
   const early = 'It is read before the cell runs';
   if ([word, ...more].includes('background'))
     hints.refusal ??= `"${line}": "background" is for one cell. Begin that with %%gpus N background`;
-  else if (gpus === undefined || more.length > 0)
+  else if ((gpus === undefined && word !== '') || more.length > 0)
     hints.refusal ??= `"${line}": expected ${A_NUMBER}, or "default". ${early}, so it takes no variables`;
   else if (isIndented) hints.refusal ??= `"${line}" cannot stand in a block. ${early}`;
-  else hints.notebookGpus = gpus === 'default' ? gpus : rounded(hints, gpus);
+  else {
+    if (gpus !== undefined) hints.notebookGpus = gpus === 'default' ? gpus : rounded(hints, gpus);
+    if (gpuType !== undefined || gpus === 'default') hints.notebookGpuType = gpuType ?? '';
+  }
 }
 
 function otherLine(hints: Hints, line: string, isHead: boolean): void {
   const words = wordsOf(COMMENT.exec(line)?.[1] ?? '');
   if (isHead && words.length > 0) {
-    const unknown = takeWords(hints, words, /^gpus=/).join(' ');
+    const unknown = takeWords(hints, words, false).join(' ');
     if (unknown !== '')
       note(hints, `"${unknown}" in "${line}" is ignored. Did you mean "${meant(line)}"?`);
     return;

@@ -1,3 +1,4 @@
+import { z } from 'zod';
 import {
   copyVector,
   type ResourceVector,
@@ -133,3 +134,9 @@ export function sentBehind({ metadata }: Pick<SubmitEntry, 'metadata'>): string 
 export function hasRetries({ metadata }: SubmitEntry): boolean {
   return (nbosOf(parse(metadata)) as { hasRetries?: unknown }).hasRetries === true;
 }
+
+/** A type or least size of GPU in a client's request. */
+export const GPU_TYPE = z
+  .string()
+  .trim()
+  .regex(/^[\w .()/-]{0,100}$/, 'expected a type or size of GPU, such as A100 or 40GB');

@@ -99,6 +99,8 @@ export interface CreateKernel extends SessionFields {
   isJob?: boolean;
   /** the scheduler's number of the only host on which the kernel may be placed */
   onlyHost?: number | undefined;
+  /** the type or least size of the kernel's GPUs; default: that of its kernelspec */
+  gpuType?: string | undefined;
   /** aborting this signal removes the kernel that is being created */
   signal?: AbortSignal;
 }

@@ -26,8 +26,9 @@ import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 /**
  * Runs a random notebook on a plain ipykernel and on one server, while its modules, packages and
- * files change. Only the second kernel hibernates and crashes. In the second test, its server
- * also has little memory, a small disk, and a neighbour that fills either.
+ * files change. Only the second kernel hibernates and crashes. In the second test it has
+ * three replicas. In the third, its server has
+ * little memory, a small disk, and a neighbour that fills either.
  */
 
 const PROBE_CELL = `import json as _json
@@ -104,15 +105,15 @@ class Pair {
 
   async crash(): Promise<void> {
     const system = this.#system;
-    const replica = async () => (await system.kernel(this.#id)).replicas[0]!;
     const pid = Number(
       /^pid (\d+)$/m.exec((await this.#ours('print("pid", os.getpid())')).text)![1],
     );
     // A crash loses what has found no room, as the status says.
     if ((await this.saved(['lagging'])) === 'not-saved') return;
+    const { executor } = await system.kernel(this.#id);
     system.kill(pid);
     await system.until('a new process is ready', async () => {
-      const now = await replica();
+      const now = (await system.kernel(this.#id)).replicas.find(({ id }) => id === executor)!;
       return now.pid !== pid && now.process === 'ready';
     });
   }
@@ -168,6 +169,7 @@ async function runSeed(
       await each.run(`import os; os.chdir(${JSON.stringify(folders[at])})`);
     }
     await pair.cell(FIRST_CELL);
+    assert.is((await system.kernel(id)).replicas.length, (await system.status()).hosts.length);
     for (const step of neighbour ? tightDayOf(seed).steps : stepsOf(seed)) {
       done.push(step.name);
       await perform(pair, folders, step, neighbour);
@@ -200,6 +202,20 @@ testWithPart(test, missingKernel, 'a notebook is as on a plain kernel, or is tol
   try {
     for (const seed of seedsWith(seedCount(8), [900_005, 1_100_003]))
       await runSeed(system, server, workspace, seed);
+  } finally {
+    server.stop();
+    await system.stop();
+    rmSync(workspace, { recursive: true, force: true });
+  }
+});
+
+testWithPart(test, missingKernel, 'the same with three replicas that take turns', async () => {
+  const workspace = mkdtempSync(join(tmpdir(), 'nbos-like-plain-'));
+  const server = await StockServer.start('python3', workspace);
+  const words = ['--hosts', '3', '--move-every-cell', '--workspace', workspace];
+  const system = await System.up([...words, ...LONG_HOST_TIMEOUT]);
+  try {
+    for (const seed of seedsWith(seedCount(4), [])) await runSeed(system, server, workspace, seed);
   } finally {
     server.stop();
     await system.stop();

@@ -222,6 +222,13 @@ export class FakeAgents {
     }
   }
 
+  /** The machine is deleted with its disk. */
+  destroy(host: string): void {
+    this.kill(host);
+    this.pooled.get(host)!.clear();
+    for (const kernel of this.groups.keys()) this.#logs.clear(host, kernel, -1);
+  }
+
   /** All hosts lose power. They keep their logs, and forget what gateways have told them. */
   powerOff(): void {
     for (const host of this.hosts) this.kill(host);
@@ -286,7 +293,14 @@ export class FakeAgents {
 
   #helloOf(host: string): AgentHello {
     const kernels = this.#logs.reports(host);
-    const gpus = { gpus: this.gpus, cpuMillis: 16_000, memoryMb: 122_000, vramMb: 32_000 };
+    const gpuList = this.#realGpus?.list(host);
+    const gpus = {
+      gpus: gpuList?.length ?? this.gpus,
+      ...(gpuList && { gpuList }),
+      cpuMillis: 16_000,
+      memoryMb: 122_000,
+      vramMb: 32_000,
+    };
     const about = { v: 1, host, pid: 1, peer: `tcp://${host}`, key: host };
     return {
       t: 'hello',

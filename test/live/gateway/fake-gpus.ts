@@ -6,6 +6,8 @@ const RESERVED_MB = 256;
 export interface FakeMachine {
   /** the sizes of each host's GPUs */
   readonly sizesMb: Readonly<Record<string, readonly number[]>>;
+  /** the name of the GPUs of each size */
+  readonly models?: Readonly<Record<number, string>>;
   /** the RAM of a host that parked processes may fill; 0 for a driver that cannot park */
   readonly parkableMb: number;
   /** the memory that the next cell leaves on each of its GPUs */
@@ -30,6 +32,11 @@ export class FakeGpus {
     this.#machine = machine;
     this.#kept = kept;
     this.#isRunning = isRunning;
+  }
+
+  list(host: string): { model: string; memoryMb: number }[] {
+    const { sizesMb, models } = this.#machine;
+    return sizesMb[host]!.map((memoryMb) => ({ model: models?.[memoryMb] ?? 'Fake', memoryMb }));
   }
 
   /** A cell starts or resumes on these GPUs. */

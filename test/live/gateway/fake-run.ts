@@ -39,7 +39,13 @@ export function runCell(
     const ofJob = group.run.command?.reply();
     group.run = undefined;
     const status = failed ? 'error' : 'ok';
-    const content = JSON.stringify({ status, execution_count: start.count, ename: word, ...ofJob });
+    const content = JSON.stringify({
+      status,
+      execution_count: start.count,
+      ename: word,
+      evalue: argument,
+      ...ofJob,
+    });
     const { cell, attempt, epoch } = start;
     const delta =
       (word === 'set' || word === 'spoil') && !failed ? deltaOf(argument!, cell) : NO_CHANGE;

@@ -667,4 +667,19 @@ test('what pages typed before they left reaches a shell that starts later, in or
   assert.is(typed, 'git status\n');
 });
 
+test('a job gets the type of GPU that it asks for, or is told what exists', async () => {
+  start({ config: { replicas: 1, gpusPerHost: 0 } });
+  const models = { 23000: 'NVIDIA L4', 81000: 'NVIDIA H100' };
+  const sizesMb = { h1: [23_000, 23_000], h2: [81_000] };
+  kit.agents.installGpus({ sizesMb, models, parkableMb: 0, drawModelMb: () => 600 });
+  await kit.controlPlane.recovery.done;
+  assert.match(await submit({ gpuType: 'H100' }).then(String, String), 'Hosts have: 2 × NVIDIA L4');
+  for (const request of [{ gpuType: 'H100' }, { gpuType: '40GB', cpus: 1 }]) {
+    const job = await submit({ gpus: 1, ...request });
+    await until(() => hasCell(job), 'it runs');
+    assert.is(kernelOf(job)!.front()!.host, 'h2');
+    await kit.controlPlane.kernels.remove(job.record.kernel, true);
+  }
+});
+
 test.run();

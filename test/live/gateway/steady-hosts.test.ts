@@ -16,7 +16,13 @@ test('a host that comes and goes gets work later each time it was lost', async (
   const lost: number[] = [];
   const posted: string[] = [];
   const loop = {
-    core: { state: { hosts: [{ type: 0, spec: { gpuMillis: 0 } }], hostTypes: [], config: { hostTypes: [] } } },
+    core: {
+      state: {
+        hosts: [{ type: 0, spec: { gpuMillis: 0 } }],
+        hostTypes: [],
+        config: { hostTypes: [] },
+      },
+    },
     post: ({ kind }: { kind: string }) => posted.push(kind),
   };
   const hosts = new Hosts({

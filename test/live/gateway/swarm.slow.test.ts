@@ -97,6 +97,10 @@ for (const extra of ['jobs', 'full disks'] as const)
   test(`it holds on a new site with ${extra}`, () =>
     liveAll(seedsWith(Math.ceil(SEEDS / 4), NEW_SITE_REGRESSIONS), 'new', extra));
 
+for (const extra of ['joining hosts', 'a failing cloud'] as const)
+  test(`it holds on a growing site with ${extra}`, () =>
+    liveAll(seedsWith(Math.ceil(SEEDS / 10), []), 'new', extra));
+
 /** These would take most of the time of a batch of fresh seeds, and find nothing new. */
 const withFixedSeeds = process.env['NBOS_SEED'] ? test.skip : test;
 
@@ -117,6 +121,15 @@ withFixedSeeds(
     assert.match(history, 'forked');
   },
 );
+
+withFixedSeeds('kernels grow, and machines are rented and given back, in those lives', async () => {
+  let history = '';
+  for (let seed = 1; seed <= 4; seed++)
+    for (const extra of ['joining hosts', 'a failing cloud'] as const)
+      history += await live(seed, 'new', extra);
+  for (const event of ['a kernel grows', 'cloud: up', 'cloud: down', 'down fails'])
+    assert.ok(history.includes(event), event);
+});
 
 test('a seed repeats its run', async () => {
   for (let seed = FIRST_SEED; seed < FIRST_SEED + Math.min(SEEDS, 10); seed++)

@@ -6,11 +6,14 @@ import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { askToJoin, withPresentPin } from '../../../live/client/ask-to-join.ts';
-import { Enrolment } from '../../../live/gateway/hosts/enrolment.ts';
+import { Enrolment, type EnrolmentOptions } from '../../../live/gateway/hosts/enrolment.ts';
 import { invitationSecret, pinOf } from '../../../live/keys/invitation.ts';
 import { InvitationList } from '../../../live/keys/invitation-list.ts';
 import { AllowList, newKeyPair, revoke } from '../../../live/keys/keys.ts';
 import { testWithPart } from '../../skip.ts';
+import { controlPlaneOver, stopKit, until } from '../gateway/control-plane-kit.ts';
+import { FakeAgents } from '../gateway/fake-agents.ts';
+import { FakeCloud } from '../gateway/fake-cloud.ts';
 import { served } from '../gateway/http-server.ts';
 import { errorOf } from '../wire/eventually.ts';
 import { NO_OPENSSL, writeCertificate } from './kit.ts';
@@ -18,11 +21,19 @@ import { NO_OPENSSL, writeCertificate } from './kit.ts';
 const top = mkdtempSync(join(tmpdir(), 'nbos-invitations-'));
 test.after(() => rmSync(top, { recursive: true }));
 
-function gatewayIn(name: string) {
+function gatewayIn(name: string, rentals?: EnrolmentOptions['rentals']) {
   const [keysFolder, keys] = [join(top, name), newKeyPair()];
   const [allowed, list] = [new AllowList(keysFolder), new InvitationList(keysFolder)];
   const log = pino({ level: 'silent' });
-  const enrolment = new Enrolment({ keysFolder, keys, allowed, most: 9, site: () => ({}), log });
+  const enrolment = new Enrolment({
+    keysFolder,
+    keys,
+    allowed,
+    most: 9,
+    site: () => ({}),
+    log,
+    rentals,
+  });
   const invite = async (hours: number) => {
     const endsAt = Date.now() + hours * 3_600_000;
     const secret = invitationSecret(keys, endsAt);
@@ -74,6 +85,45 @@ testWithPart(test, NO_OPENSSL, "a host follows its gateway's new certificate onl
     assert.is((await withPresentPin({ ...way, url: other.server.url }, 'h1', key)).pin, first.pin);
   } finally {
     await Promise.all([http.stop(), other.stop()]);
+  }
+});
+
+test("a rented machine's invitation works once, for its id, and replaces the last machine's key", async () => {
+  const agents = new FakeAgents(2);
+  const cloud = new FakeCloud(agents, []);
+  cloud.fault = 'no agent starts';
+  const config = { minHosts: 0, bufferHosts: 0 };
+  const controlPlane = controlPlaneOver(agents, { provisioner: cloud.provisioner, config });
+  const rentals = controlPlane.provisioning.rentals!;
+  const { enrolment, invite, list } = gatewayIn('renting', rentals);
+  const joins = (host: string, secret: string, key = newKeyPair().publicKey) =>
+    enrolment.answer({ host, key, secret });
+  const isRefused = async (joined: Promise<unknown>) =>
+    assert.is((await errorOf(joined)).code, 'token-invalid');
+  await invite(1);
+  try {
+    let former: { key: string; ticket: string } | undefined;
+    for (let round = 0; round < 2; round++) {
+      const timeout = new AbortController();
+      const enabled = errorOf(rentals.enable(timeout.signal, 'default'));
+      await until(() => cloud.rented.has('h1'), 'up has run');
+      const { secret } = cloud.rented.get('h1')!;
+      assert.not.match(JSON.stringify(cloud.file.read()), secret);
+      const key = newKeyPair().publicKey;
+      await isRefused(joins('h2', secret));
+      await joins('h1', secret, key);
+      // The answer may get lost, so the same machine can ask again.
+      const { ticket } = await joins('h1', secret, key);
+      await isRefused(joins('h1', secret));
+      if (former) await isRefused(joins('h1', former.ticket, former.key));
+      former = { key, ticket };
+      timeout.abort();
+      await enabled;
+      await isRefused(joins('h1', secret, key));
+    }
+    assert.is((await list.valid()).length, 1, "the operator's invitation stays");
+  } finally {
+    stopKit({ agents, controlPlane });
   }
 });
 

@@ -41,6 +41,9 @@ def notebook_gpus(line: str) -> None:
         %gpus 2          two GPUs on one host
         %gpus 0.25       a share of one GPU
         %gpus 0          none, so that cells do not wait for one
+        %gpus A100       only GPUs of this type; `%gpus 2 A100` sets both
+        %gpus 40GB       only GPUs with at least this memory
+        %gpus any        any type again
         %gpus default    as many as the kernel was started with
         %gpus            shows the number, and the GPU-hours used
 
@@ -57,7 +60,7 @@ def notebook_gpus(line: str) -> None:
         return
     cell = 'cell that needs GPUs' if status['gpus'].get('isOnDemand') else 'cell'
     if word:
-        count = 'as many GPUs as the kernel began with' if word == 'default' else gpus_text(word)
+        count = choice_text(word)
         if status['gpus']['canChange']:
             print(f'From here on, each {cell} takes {count}.')
         return
@@ -65,6 +68,18 @@ def notebook_gpus(line: str) -> None:
     left = '' if hours['left'] is None else f', and {hours["left"]:.2f} are left'
     print(f'Each {cell} takes {gpus_text(format(gpus["each"], "g"))}, and can have up to '
           f'{gpus["most"]:g}. You have used {hours["used"]:.2f} GPU-hours in 7 days{left}.')
+    if 'type' in gpus:
+        print(f'Kind of GPU: {gpus["type"] or "any"}. The choices are: '
+              f'{", ".join(["any", *gpus["types"]])}.')
+
+
+def choice_text(line: str) -> str:
+    words = re.sub(r'\s*=\s*', '=', line).replace(',', ' ').split()
+    number = next((word for word in words if re.fullmatch(r'[\d./]+|default', word)), '')
+    kind = ' '.join(word.removeprefix('type=') for word in words if word != number)
+    named = {'': 'GPUs', 'default': 'as many GPUs as the kernel began with'}
+    count = named.get(number) or gpus_text(number)
+    return count + {'': '', 'any': ' of any kind'}.get(kind, f' of the kind "{kind}"')
 
 
 def gpus_text(count: str) -> str:

@@ -20,6 +20,7 @@ import {
   USER,
 } from '../control-plane-kit.ts';
 import { FakeAgents } from '../fake-agents.ts';
+import { CLOUD_FAULTS, CLOUD_LIMITS, FakeCloud } from '../fake-cloud.ts';
 import { disagreements, isMisbooked } from './agreement.ts';
 import { Notebook } from './notebook.ts';
 import { Sweep } from './sweep.ts';
@@ -52,11 +53,13 @@ const IDLE_LIMITS = {
   forgetAfterDays: 2 * SECOND.days,
 };
 
+const SCALING = { bufferHosts: 0, scaleIntervalMs: 200, scaleInHoldMs: 600 };
+
 const KINDS: readonly (KitOptions & { name: string })[] = [
   { name: 'notebookos' },
   {
     name: 'hosts that come and go',
-    config: { minHosts: 2, bufferHosts: 0, scaleIntervalMs: 200, scaleInHoldMs: 600 },
+    config: { minHosts: 2, ...SCALING },
     provisioner: (hosts) => new HostPool(hosts),
   },
   { name: 'reservation', policy: reservation },
@@ -88,7 +91,7 @@ function drawsOf(seed: number): (n: number) => number {
 }
 
 /** What a life has besides notebooks. Without it, a seed draws what it always has. */
-export type Extra = 'jobs' | 'full disks';
+export type Extra = 'jobs' | 'full disks' | 'joining hosts' | 'a failing cloud';
 /** A new site with real GPUs, or one of the KINDS with the defaults of 0.3.0. */
 export type Site = 'new' | 'old';
 type About = { kernel?: string; member?: number };
@@ -120,19 +123,33 @@ export class Swarm {
   readonly #happened = new Set<string>();
   readonly #sweep: Sweep | undefined;
   readonly #site: Site;
+  /** the site's own hosts that have joined so far */
+  readonly #joined: string[];
+  readonly #cloud: FakeCloud | undefined;
+  /** whether the site gains hosts, so that its kernels have one replica or three */
+  readonly #grows: boolean;
 
   constructor(seed: number, site: Site, extra?: Extra) {
     const draw = drawsOf(seed);
     const kind = site === 'new' ? NEW_SITE : KINDS[seed % KINDS.length]!;
     this.#site = site;
     this.#draw = draw;
-    const hosts = kind.provisioner ? 4 : [1, 2, 2, 3, 4, 4][draw(6)]!;
+    this.#grows = extra === 'joining hosts' || extra === 'a failing cloud';
+    const sizes = this.#grows ? [3, 4, 5] : [1, 2, 2, 3, 4, 4];
+    const hosts = kind.provisioner ? 4 : sizes[draw(sizes.length)]!;
     this.agents = new FakeAgents(hosts, HEARTBEAT_MS);
+    this.#joined = this.agents.hosts.slice(
+      0,
+      this.#grows ? 1 + draw(Math.min(3, hosts - 1)) : hosts,
+    );
+    this.#cloud =
+      extra === 'a failing cloud' ? new FakeCloud(this.agents, this.#joined) : undefined;
     // Reservations would leave no room for all notebooks and a fork.
     if (kind.policy === reservation && hosts < 3) this.agents.gpus = 8;
     const replicas = (site === 'old' && kind.policy !== undefined) || hosts < 3 ? 1 : 3;
     const limits = {
       ...LIMITS,
+      ...(this.#cloud && CLOUD_LIMITS),
       ...(draw(3) > 0 ? { new: NEW_IDLE_LIMITS, old: IDLE_LIMITS }[site] : {}),
       gpusPerUser: draw(4) === 0 ? 2 : 0,
       keepDeletedDays: draw(4) === 0 ? 3 * SECOND.days : 7,
@@ -140,7 +157,14 @@ export class Swarm {
     this.#options = {
       defaults: '0.3.0',
       ...kind,
-      config: { ...kind.config, replicas, gpusPerHost: this.agents.gpus },
+      config: {
+        ...kind.config,
+        replicas,
+        gpusPerHost: extra === 'joining hosts' ? 0 : this.agents.gpus,
+        ...(this.#cloud && { ...SCALING, minHosts: this.#joined.length + draw(2) }),
+      },
+      known: this.#joined,
+      ...(this.#cloud && { provisioner: this.#cloud.provisioner }),
       limits,
       files: { archived: storedList(), homes: fileInMemory() },
       locate: locateNowhere,
@@ -168,20 +192,76 @@ export class Swarm {
     if (site === 'new') this.#equipHosts();
     if (extra === 'full disks')
       for (const most of [1, 8]) this.#actions.push(['fill a disk', () => this.#fillDisk(most)]);
+    if (this.#grows) this.#actions.push(...this.#growthActions());
     this.history.push(
       `${kind.name} ${JSON.stringify({ hosts, store: this.agents.hasStore, limits })}`,
     );
     this.#controlPlane = controlPlaneOver(this.agents, this.#options);
     this.#sweep?.open(this.#controlPlane);
-    this.agents.connect(this.#controlPlane);
+    this.agents.connect(this.#controlPlane, this.#joined);
     this.#delayProposals();
+  }
+
+  #growthActions(): [string, Action][] {
+    const cloud = this.#cloud;
+    if (cloud === undefined) {
+      const joins: [string, Action] = ['join a host', () => this.#joinHost()];
+      const fills: [string, Action] = ['fill a disk', () => this.#fillDisk(4)];
+      return [joins, joins, ...(this.#draw(4) === 0 ? [fills] : [])];
+    }
+    const fails = (): void => {
+      cloud.fault = CLOUD_FAULTS[this.#draw(CLOUD_FAULTS.length + 1)];
+      cloud.bootMs = [10, 100, 1_500][this.#draw(3)]!;
+      this.history.push(`  ${cloud.fault ?? 'the cloud works'}`);
+    };
+    fails();
+    return [
+      ['change the cloud', fails],
+      ['end all cells', () => this.#endCells()],
+    ];
+  }
+
+  async #endCells(): Promise<void> {
+    for (const { kernel } of this.#inState('open'))
+      await this.#controlPlane.kernels.interrupt(kernel);
+    await pause(this.#draw(2_000));
+  }
+
+  /** Returns when an idle kernel has begun to grow, so that the next action meets that. */
+  async #joinHost(): Promise<void> {
+    const host = this.agents.hosts[this.#joined.length];
+    if (host === undefined) return;
+    await this.#endCells();
+    this.#joined.push(host);
+    this.agents.hello(host);
+    const isGrowing = ({ meta, members }: LiveKernel): boolean =>
+      meta.replicas === 3 && [...members.values()].filter(({ joined }) => joined).length < 3;
+    const { table, waiters } = this.#controlPlane;
+    if (!(await waiters.until(() => [...table].some(isGrowing), 1_500))) return;
+    this.history.push('  a kernel grows');
+    await pause(this.#draw(100));
+  }
+
+  /** The hosts that have an agent, even if they are away. */
+  get #existing(): string[] {
+    return this.agents.hosts.filter(
+      (host) => this.#joined.includes(host) || this.#cloud?.rented.get(host)?.hasAgent,
+    );
   }
 
   /** Unequal GPUs, models that do not all fit, and RAM that other programs take and give back. */
   #equipHosts(): void {
     const { agents } = this;
     const oneOf = (...values: number[]): number => values[this.#draw(values.length)]!;
-    const sizes = agents.hosts.map((host) => [host, [oneOf(8_000, 24_000), oneOf(8_000, 12_000)]]);
+    const sizes = agents.hosts.map((host): [string, number[]] => [
+      host,
+      [oneOf(8_000, 24_000), oneOf(8_000, 12_000)],
+    ]);
+    // The first host has a GPU for the cells that ask for a size, and later ones may be larger.
+    if (this.#grows)
+      for (const [host, own] of sizes)
+        if (host === 'h1') own[1] = 12_000;
+        else if (!this.#cloud && this.#draw(2) === 0) own.push(48_000);
     const machine = {
       sizesMb: Object.fromEntries(sizes),
       parkableMb: oneOf(0, 8_000, 30_000, 90_000),
@@ -193,9 +273,9 @@ export class Swarm {
     this.history.push(JSON.stringify(machine));
   }
 
-  /** A kernel's log is on one host at a time. */
+  /** A kernel's log may be on one host only. */
   get #isSingle(): boolean {
-    return this.#options.config!.replicas === 1;
+    return this.#options.config!.replicas === 1 || this.#grows;
   }
 
   get #isPerCell(): boolean {
@@ -221,7 +301,7 @@ export class Swarm {
       'replace the gateway': () => this.#replaceGateway(),
       reboot: () => this.#replaceGateway(true),
       'lose a host': () => this.#loseHost(1),
-      'lose a majority': () => this.#loseHost(this.#isSingle ? 1 : 2),
+      'lose a majority': () => this.#loseHost(this.#isSingle && !this.#grows ? 1 : 2),
       'move every cell': () => Object.assign(this.#controlPlane, { moveEveryCell: draw(2) === 0 }),
       reconnect: (notebook) => this.#reconnect(notebook),
       restart: (notebook) => this.#restart(notebook),
@@ -236,7 +316,7 @@ export class Swarm {
       },
       'store forgets': () => this.#storeForgets(),
     };
-    if (this.#options.provisioner !== undefined) some['drain'] = () => this.#drain();
+    if (this.#options.provisioner !== undefined || this.#grows) some['drain'] = () => this.#drain();
     if (this.#sweep) some['break a host'] = () => this.#breakHost();
     always.push(...(this.#sweep?.actions() ?? []));
     return [...always, ...cells, ...Object.entries(some).filter(() => draw(5) < 3)];
@@ -256,6 +336,8 @@ export class Swarm {
       }
       const gateways = this.#gateways;
       if (asked.t === 'propose' && this.#draw(8) === 0) await pause(this.#draw(300));
+      if (this.#grows && ['start-replica', 'change-members'].includes(asked.t))
+        await pause(this.#draw(40));
       if (this.#isSingle && this.#gateways > gateways) throw new NbosError('link-lost', 'closed');
       const { member = '', kernel = 'meta' in asked ? asked.meta.kernel : '' } = asked as About;
       this.history.push(
@@ -365,6 +447,7 @@ export class Swarm {
   }
 
   #hinted(code: string): string {
+    if (this.#grows && this.#draw(6) === 0) return `# nbos: type=12GB\n# reaches 1 cards\n${code}`;
     // Most cells of a new site ask for nothing, and get a share of a GPU if they need one.
     if (this.#site === 'new' && this.#draw(3) > 0)
       return this.#draw(4) === 0 ? code : `# reaches 1 cards\n${code}`;
@@ -461,7 +544,7 @@ export class Swarm {
   #drain(): void {
     const { drains, hosts, provisioning } = this.#controlPlane;
     if (this.#drained === '') {
-      this.#drained = this.agents.hosts[this.#draw(this.agents.hosts.length)]!;
+      this.#drained = this.#joined[this.#draw(this.#joined.length)]!;
       drains.begin(hosts.get(this.#drained)!);
       return;
     }
@@ -473,8 +556,9 @@ export class Swarm {
 
   #loseHost(most: number): void {
     const { agents } = this;
-    while (this.#down.size < most) {
-      const host = agents.hosts[this.#draw(agents.hosts.length)]!;
+    const hosts = this.#existing;
+    while (this.#down.size < Math.min(most, hosts.length)) {
+      const host = hosts[this.#draw(hosts.length)]!;
       if (this.#down.has(host)) continue;
       this.#down.add(host);
       this.history.push(`  ${host} is away`);
@@ -501,7 +585,7 @@ export class Swarm {
     if (this.agents.broken.size > 0) this.agents.mend();
     for (const host of this.#down) {
       this.agents.cut(host, false);
-      this.agents.hello(host);
+      if (this.#existing.includes(host)) this.agents.hello(host);
     }
     this.#down.clear();
   }
@@ -532,11 +616,12 @@ export class Swarm {
     this.#sweep?.stop();
     before.close();
     const { agents } = this;
-    const late = isReboot ? agents.hosts.filter(() => this.#draw(2) === 0) : [];
-    const early = agents.hosts.filter((host) => !this.#down.has(host) && !late.includes(host));
+    const late = isReboot ? this.#existing.filter(() => this.#draw(2) === 0) : [];
+    const early = (): string[] =>
+      this.#existing.filter((host) => !this.#down.has(host) && !late.includes(host));
     if (isReboot) {
       agents.powerOff();
-      for (const host of early) agents.boot(host);
+      for (const host of early()) agents.boot(host);
     }
     await pause(GATEWAY_START_MS);
     this.#forGc = new Set(this.#deleted);
@@ -544,7 +629,7 @@ export class Swarm {
     this.#controlPlane = controlPlane;
     this.#gateways++;
     if (this.#sweep) this.history.push(`  ${this.#sweep.open(controlPlane)}`);
-    agents.connect(controlPlane, early);
+    agents.connect(controlPlane, early());
     const attached = new Set<Notebook>();
     while (late.length > 0) {
       await pause(this.#draw(2_000));
@@ -557,7 +642,7 @@ export class Swarm {
       }
       const host = late.splice(this.#draw(late.length), 1)[0]!;
       this.history.push(`${performance.now()}   ${host} has booted`);
-      agents.hello(host);
+      if (this.#existing.includes(host)) agents.hello(host);
     }
     await controlPlane.recovery.done;
     if (isReboot) await pause(1);
@@ -602,6 +687,8 @@ export class Swarm {
   /** What must hold after every step. */
   #check(): void {
     assert.equal(this.#refusals, []);
+    assert.equal(this.#cloud?.wrongCalls ?? [], []);
+    for (const call of this.#cloud?.calls.splice(0) ?? []) this.history.push(`  cloud: ${call}`);
     const { hosts } = this.#controlPlane.loop.core.state;
     if (hosts.some((host) => host?.gpus.some(({ cells }) => cells > 1)))
       this.history.push('  a GPU is shared');
@@ -631,6 +718,7 @@ export class Swarm {
     this.agents.storeSays = undefined;
     if (this.#drained !== '') this.#drain();
     this.#sweep?.mend();
+    if (this.#cloud) this.#cloud.fault = undefined;
     const hasRestarted = this.#gateways > 1;
     // With the only host that had accepted a request, its gateway may have gone too.
     if (this.#isSingle && hasRestarted) for (const each of this.#inState('open')) each.sendAgain();
@@ -639,10 +727,12 @@ export class Swarm {
     for (const notebook of this.#inState('open')) await this.#answerAll(notebook);
     for (const notebook of this.#inState('open')) await this.#checkVariables(notebook);
     this.#check();
+    if (this.#grows && !this.#cloud) await this.#kernelsGrow();
     if (this.#options.provisioner === undefined) await this.#deleteAll();
     await this.#until(() => this.#sweep?.finish() ?? true, 'all jobs end');
     if (!this.#hasLostHosts) this.#sweep?.checkUnharmed();
-    if (this.#options.provisioner !== undefined) await this.#hostsSettle();
+    if (this.#cloud) await this.#rentingEnds(this.#cloud);
+    else if (this.#options.provisioner !== undefined) await this.#hostsSettle();
     for (const [cell, runs] of this.agents.runs) assert.is(runs, 1, `${cell} ran ${runs} times`);
     this.#checkGivenUp();
     const mayLose = this.#hasLostHosts || (hasRestarted && this.#isSingle);
@@ -659,7 +749,7 @@ export class Swarm {
     if (!this.#isSingle) {
       const unbegun = givenUp.filter((id) => !begun.has(id));
       assert.equal(unbegun, [], 'cells failed that had not begun');
-    } else if (!this.#isPerCell && (hosts.length === 1 || !hasStore))
+    } else if (!this.#isPerCell && !this.#grows && (hosts.length === 1 || !hasStore))
       assert.equal(givenUp, [], 'cells were given up for nothing');
   }
 
@@ -715,6 +805,29 @@ export class Swarm {
       this.agents.logsOf(id).length > 0 || (this.agents.saved.has(id) && !this.#forGc.has(id));
     const left = (): string[] => [...this.#deleted].filter(isLeft);
     await this.#until(() => left().length === 0, `hosts and store drop ${left()}`);
+  }
+
+  /** On three hosts, each notebook that is in use ends up with three replicas. */
+  async #kernelsGrow(): Promise<void> {
+    if (this.#joined.length < 3) return;
+    this.agents.memory!.otherMb = 0;
+    const isSmall = ({ kernel }: Notebook): boolean =>
+      this.agents.groups.get(kernel)!.addresses.size !== 3;
+    for (let round = 0; this.#inState('open').some(isSmall); round++) {
+      assert.ok(round < 100, 'never: all kernels have three replicas');
+      for (const notebook of this.#inState('open').filter(isSmall))
+        await this.#checkVariables(notebook);
+      await pause(2_000);
+    }
+  }
+
+  /** Nothing stays rented above the minimum, and the notebooks are none the worse for it. */
+  async #rentingEnds({ rented }: FakeCloud): Promise<void> {
+    const needed = this.#options.config!.minHosts! - this.#joined.length;
+    await this.#until(() => rented.size === needed, `only ${needed} machines are rented`);
+    this.#check();
+    for (const notebook of this.#inState('open')) await this.#checkVariables(notebook);
+    await this.#until(() => rented.size === needed, `only ${needed} machines stay rented`);
   }
 
   /** Each kernel on hosts has three replicas, on as few hosts as that takes. */

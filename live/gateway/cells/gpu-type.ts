@@ -1,0 +1,63 @@
+import { allGpuTypes, hasGpuType } from '../../../core/state/gpu-types.ts';
+import { parseObject } from '../../jupyter/fields.ts';
+import { bytesOf } from '../../jupyter/headers.ts';
+import { gbText, OUT_OF_MEMORY } from '../../wire/gpu-memory.ts';
+import type { Hosts } from '../hosts/hosts.ts';
+import type { Cell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import { sourceOf } from '../kernels/request.ts';
+import type { Uses } from '../shared.ts';
+import { hashOf } from './repeats.ts';
+
+/** GPUs of one model report slightly different sizes, and a move between them gains nothing. */
+const LARGER_BY = 1.1;
+
+/** Says which GPUs suit a cell: those that were asked for, and none that its code has outgrown. */
+export class CellGpuTypes {
+  readonly #parts: Uses<'loop'> & { hosts: Hosts };
+  /** by kernel, the last code that ran out of memory, and the size of its GPU */
+  readonly #outgrown = new WeakMap<LiveKernel, { hash: string; sizeMb: number }>();
+
+  constructor(parts: Uses<'loop'> & { hosts: Hosts }) {
+    this.#parts = parts;
+  }
+
+  of(kernel: LiveKernel, cell: Cell): string {
+    return this.#larger(kernel, cell) || allGpuTypes(kernel.meta.gpuType, cell.submit.gpuType);
+  }
+
+  /** The `gpuType` of the larger GPUs that the cell needs and can reach without a loss; or ''. */
+  #larger(kernel: LiveKernel, cell: Cell): string {
+    const outgrown = this.#outgrown.get(kernel);
+    if (outgrown === undefined || outgrown.hash !== codeHashOf(cell)) return '';
+    const { up, hosts, hostTypes, lendsMemory, policy, sessions } = this.#parts.loop.core.state;
+    if (!policy.migrates || sessions[kernel.session]?.pinned) return '';
+    const size = `${Math.ceil(LARGER_BY * outgrown.sizeMb)}MB`;
+    const larger = allGpuTypes(kernel.meta.gpuType, cell.submit.gpuType, size);
+    const suits = (id: number): boolean =>
+      hasGpuType(hostTypes[hosts[id]!.type]!, larger, cell.submit.need.gpuMillis, lendsMemory);
+    return up.some(suits) ? larger : '';
+  }
+
+  /**
+   * Learns from a cell's end, and returns a note for its user, or ''. A cell that `isExhausted` had
+   * neighbours, or a larger GPU on its own host, and the rules for shared GPUs help it first.
+   */
+  answered(kernel: LiveKernel, cell: Cell): string {
+    const { decision, devices, executor, isExhausted } = cell;
+    if (decision?.type !== 'end' || devices.length === 0 || isExhausted || kernel.isJob) return '';
+    const host = this.#parts.hosts.get(kernel.members.get(executor)?.host ?? '');
+    const sizeMb = Math.min(...devices.map((gpu) => host?.gpuReport?.gpus[gpu]?.totalMb ?? 0));
+    if (sizeMb === 0) return '';
+    const { ename = '', evalue = '' } = parseObject(bytesOf(decision.reply.content)) ?? {};
+    if (!OUT_OF_MEMORY.test(`${ename} ${evalue}`)) return '';
+    this.#outgrown.set(kernel, { hash: codeHashOf(cell), sizeMb });
+    if (this.#larger(kernel, cell) === '') return '';
+    return `NotebookOS: this cell ran out of memory on a GPU of ${gbText(sizeMb)}. Run it again unchanged, and it gets a larger one.\n`;
+  }
+}
+
+/** Users add `%%gpus 1` to a cell that has run out of memory, and it is still the same code. */
+function codeHashOf({ submit }: Cell): string {
+  return hashOf(sourceOf(submit).code.replace(/^\s*%%gpus\b.*/, ''));
+}

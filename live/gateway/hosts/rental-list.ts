@@ -1,0 +1,31 @@
+import { join } from 'node:path';
+import type { Logger } from 'pino';
+import { z } from 'zod';
+import { type StateFile, stateFile } from '../state-file.ts';
+
+const RENTAL = z.object({
+  host: z.string(),
+  /** A `released` machine stays listed, so that its id is never taken for that of an own server. */
+  state: z.enum(['starting', 'running', 'releasing', 'released']),
+  /** when the machine was asked for, in ms since the epoch */
+  since: z.number(),
+  /** the name of its entry in `hostTypes` */
+  type: z.string().optional(),
+  /** the last thing that went wrong */
+  failure: z.string().optional(),
+  /** SHA-256 of the secret with which the machine may join while it is starting */
+  invitation: z.string().optional(),
+  /** the public key that has used the invitation */
+  key: z.string().optional(),
+});
+const RENTALS = z.object({ v: z.literal(1), machines: z.array(RENTAL) });
+
+export type Rental = z.infer<typeof RENTAL>;
+export type RentalsFile = StateFile<z.infer<typeof RENTALS>>;
+
+/** Gives access to rented-hosts.json. */
+export function rentalsFile(folder: string, log: Logger): RentalsFile {
+  return stateFile(join(folder, 'rented-hosts.json'), RENTALS, (fields) =>
+    log.error(fields, 'the list of rented machines is damaged: release those that run by hand'),
+  );
+}

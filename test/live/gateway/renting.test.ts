@@ -1,0 +1,176 @@
+import * as assert from 'uvu/assert';
+import type { PartialConfig } from '../../../core/config/options.ts';
+import { hostStatus } from '../../../live/gateway/hosts/status.ts';
+import { virtualSuite } from '../../virtual-time.ts';
+import {
+  Client,
+  controlPlaneOver,
+  create,
+  type Kit,
+  type KitOptions,
+  pause,
+  stopKit,
+  storedList,
+  until,
+} from './control-plane-kit.ts';
+import { FakeAgents } from './fake-agents.ts';
+import { CLOUD_LIMITS, FakeCloud } from './fake-cloud.ts';
+
+const test = virtualSuite();
+const CONFIG = { bufferHosts: 0, scaleIntervalMs: 200, scaleInHoldMs: 1_000 };
+let kit: Kit;
+let cloud: FakeCloud;
+let options: KitOptions;
+
+function start(own: string[], config: PartialConfig = {}): void {
+  const agents = new FakeAgents(4, 250);
+  cloud = new FakeCloud(agents, own);
+  options = {
+    known: own,
+    provisioner: cloud.provisioner,
+    config: { ...CONFIG, minHosts: own.length, ...config },
+    limits: { ...CLOUD_LIMITS, beatMs: 250, suspectMs: 600, patienceLeastMs: 900 },
+    files: { archived: storedList() },
+  };
+  kit = { agents, controlPlane: controlPlaneOver(agents, options) };
+  agents.connect(kit.controlPlane, own);
+}
+
+function restart(connected: string[]): void {
+  kit.controlPlane.close();
+  kit.controlPlane = controlPlaneOver(kit.agents, options);
+  kit.agents.connect(kit.controlPlane, connected);
+}
+
+test.after.each(() => {
+  kit.controlPlane.loop.core.check();
+  stopKit(kit);
+  assert.equal(cloud.wrongCalls, []);
+});
+
+async function begin(code: string) {
+  const id = await create(kit);
+  const client = new Client(id).attach(kit.controlPlane, id);
+  return { id, client, cell: client.run(code) };
+}
+
+async function run(code: string): Promise<string> {
+  const { id, client, cell } = await begin(code);
+  assert.is((await client.reply(cell))['status'], 'ok');
+  return id;
+}
+
+const noteOf = (id: string): string =>
+  hostStatus(kit.controlPlane, kit.controlPlane.hosts.get(id)!).note;
+const allReleased = (): Promise<void> => until(() => cloud.rented.size === 0, 'nothing is rented');
+
+test('one small cell rents one machine', async () => {
+  start([]);
+  await run('print 1');
+  await pause(5_000);
+  assert.equal(cloud.calls, ['up h1']);
+  assert.match(noteOf('h1'), /^rented since \d{4}-/);
+});
+
+test('with one of three own servers dead, nothing is rented for the standbys', async () => {
+  start(['h1', 'h2', 'h3'], { minHosts: 1 });
+  await run('set a');
+  kit.agents.kill('h3');
+  await pause(5_000);
+  await run('set b');
+  assert.equal(cloud.calls, []);
+});
+
+test('after a rush the rented machine goes, although the own server was idle first', async () => {
+  start(['h1']);
+  const first = await begin('%%gpus 2\nhang');
+  await pause(2_000);
+  assert.equal(cloud.calls, [], 'nobody waits yet');
+  const second = await begin('%%gpus 2\nhang');
+  await until(() => kit.agents.begun.size === 2, 'both run');
+  await kit.controlPlane.kernels.remove(first.id, true);
+  await pause(3_000);
+  kit.agents.end(second.id);
+  await allReleased();
+  assert.equal(cloud.calls, ['up h2', 'down h2']);
+  assert.is((await second.client.reply(second.client.run('print 1')))['status'], 'ok');
+});
+
+test('a failed down is shown, and repeated by the next gateway', async () => {
+  start([]);
+  cloud.fault = 'down fails';
+  await kit.controlPlane.kernels.remove(await run('print 1'), true);
+  await until(() => cloud.calls.length > 3, 'it is repeated');
+  restart([]);
+  assert.match(noteOf('h1'), /rented since .*until down succeeds; try again later/);
+  cloud.fault = undefined;
+  await allReleased();
+});
+
+test("a machine whose agent has crashed stays only while it has a kernel's last copy", async () => {
+  start([]);
+  const id = await run('set score');
+  kit.agents.kill('h1');
+  await pause(10_000);
+  assert.equal([...cloud.rented.keys()], ['h1']);
+  assert.match(noteOf('h1'), `kept for the kernels ${id.slice(0, 8)}`);
+  await kit.controlPlane.kernels.remove(id, true);
+  await allReleased();
+});
+
+for (const fault of ['up fails late', 'no agent starts'] as const)
+  test(`a machine is given back if ${fault}`, async () => {
+    start([], { minHosts: 1 });
+    cloud.fault = fault;
+    await until(() => cloud.calls.length === 2, 'it is given up');
+    assert.equal(cloud.calls, ['up h1', 'down h1']);
+    assert.match(noteOf('h1'), /no answer|no agent of h1/);
+    cloud.fault = undefined;
+    await run('print 1');
+  });
+
+test('nothing is rented that cannot be stored', async () => {
+  start([], { minHosts: 1 });
+  cloud.file.write = () => {
+    throw new Error('no space left');
+  };
+  await pause(3_000);
+  assert.equal(cloud.calls, []);
+  assert.match(noteOf('h1'), 'no space left');
+});
+
+test('a machine that a gateway of 0.5.0 has rented is still released', async () => {
+  start([]);
+  cloud.inherited = ['h3'];
+  restart(['h3']);
+  await until(() => cloud.calls.length > 0, 'it is released');
+  assert.equal(cloud.calls, ['down h3']);
+});
+
+test('a cell rents the type that it asks for, and a machine with other GPUs is given back', async () => {
+  const size = {
+    gpus: 1,
+    cpuMillis: 8_000,
+    memoryMb: 61_000,
+    vramMb: 24_000,
+    speed: 1,
+    maxHosts: 2,
+    pricePerHour: 1,
+  };
+  start(['h1'], {
+    hostTypes: ['L4', 'H100'].map((gpuType) => ({ ...size, name: `vm-${gpuType}`, gpuType })),
+  });
+  const sizesMb = { h1: [23_000], h2: [23_000], h3: [81_000], h4: [81_000] };
+  const models = { 23000: 'NVIDIA L4', 81000: 'NVIDIA H100' };
+  kit.agents.installGpus({ sizesMb, models, parkableMb: 0, drawModelMb: () => 600 });
+  const { id } = await begin('%%gpus 1 H100\nhang');
+  await until(() => cloud.calls.includes('down h2'), 'the L4 is given back');
+  assert.match(noteOf('h2'), 'has 1 × NVIDIA L4 (22 GB), but hostTypes promises H100');
+  assert.is(kit.agents.begun.size, 0);
+  sizesMb.h2 = [81_000];
+  await until(() => kit.agents.begun.size === 1, 'the cell runs');
+  assert.is(cloud.rented.get(kit.controlPlane.table.get(id)!.front()!.host)?.type, 'vm-H100');
+  assert.is(cloud.rented.size, 1);
+});
+
+test.run();
