@@ -1,5 +1,4 @@
-import { statfsSync } from 'node:fs';
-import { orElse } from '../kernel/tree/tree.ts';
+import { type StatsFs, statfsSync } from 'node:fs';
 
 // How much disk a save may take. The Python helper's room.py applies the same rule to its own writes.
 
@@ -13,9 +12,18 @@ const SMALL_SAVE_SHARE = 1 / 20;
 
 /** The bytes that one save may write to the directory's disk; undefined if it reports no size. */
 export function spareDiskBytes(folder: string): number | undefined {
-  const disk = orElse(() => statfsSync(folder), undefined);
+  const disk = diskOf(folder);
   if (!disk?.blocks) return undefined;
   const free = disk.bavail * disk.bsize;
   const forUsers = Math.min(disk.blocks * disk.bsize * USERS_DISK_SHARE, MAX_USERS_DISK_BYTES);
   return Math.floor(Math.max(0, free - forUsers, (free - LOG_ROOM_BYTES) * SMALL_SAVE_SHARE));
+}
+
+function diskOf(folder: string): StatsFs | undefined {
+  try {
+    return statfsSync(folder);
+  } catch {
+    // The write that follows reports the problem.
+    return undefined;
+  }
 }
