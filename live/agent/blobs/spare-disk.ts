@@ -1,6 +1,6 @@
 import { type StatsFs, statfsSync } from 'node:fs';
 
-// How much disk a save may take. The Python helper's room.py applies the same rule to its own writes.
+// How much disk a save may take. The Python helper's room.py has the same rule.
 
 /** The disk space that saved variables always leave to the logs. */
 export const LOG_ROOM_BYTES = 8 * 2 ** 20;
