@@ -17,10 +17,9 @@ from ..namespace.units import LAST_ERROR, is_output
 from ..naming import class_name
 from ..problems import ImportRefused, Problems
 from ..process.ambient import AMBIENT_KIND, state_name
-from ..process.attached import attached_values
 from ..process.import_guard import IMPORT_GUARD
 from ..process.own_modules import path_in_module
-from ..process.recorded import REGISTRY
+from ..process.recorded import REGISTRY, values_to_save
 from ..process.repeated_imports import not_imported
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
@@ -140,7 +139,7 @@ def handle_compare(request: dict) -> dict:
         refusals = copies.pop(IMPORTS_KEY, {})
         Failures.imports = {name: why for name, (kind, why) in refusals.items() if kind == 'acts'}
         is_untried = any(kind == 'untried' for kind, _ in refusals.values())
-        namespace = {**HELPER.shell.user_ns, **attached_values()}
+        namespace = {**HELPER.shell.user_ns, **values_to_save()}
         for unit_id, described in copies.items():
             record = REGISTRY.units.get(unit_id)
             if unit_id.startswith(AMBIENT_KIND + ':'):
