@@ -82,7 +82,7 @@ const CHANGES = {
       gpuSyncMb: [NO_GPU_SYNC_LIMIT_MB, 'GPU state is saved by the same rule as other state'],
       slowSaveMs: [5_000, 'after short cells, a slow save waits for an idle minute'],
       usesAllGpus: [1, 'a host that joins lends all its GPUs, without gpusPerHost'],
-      rentsForStandbys: [0, 'no machine is rented only for standby replicas'],
+      rentsForStandbys: [0, 'no machine is rented only for standbys, and minHosts defaults to 1'],
       jobsShareGpus: [1, 'terminals, and jobs without --gpus, share a GPU like cells'],
     },
   },

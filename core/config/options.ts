@@ -18,6 +18,8 @@ export interface HostType {
   readonly gpuSizesMb?: readonly number[] | undefined;
   /** the name of each GPU, such as "NVIDIA L4"; only a live site's scheduler sets it */
   readonly gpuModels?: readonly string[] | undefined;
+  /** the operator's own word for all of those GPUs, such as "large" */
+  readonly gpuLabel?: string | undefined;
   /** GPU model that sessions can ask for; '' matches only sessions that ask for none */
   readonly gpuType: string;
   /**

@@ -16,6 +16,7 @@ export function openSite(state: State, site: Site): void {
   state.hostTypes = config.hostTypes.map((type) => ({
     ...type,
     gpuModels: Array<string>(type.gpus).fill(type.gpuType),
+    gpuLabel: type.gpuType,
     gpuSizesMb: gpuSizesOf(config, type),
   }));
 }
@@ -49,7 +50,7 @@ export function describeHost(state: State, host: Host, described: HostType): voi
     state.hostTypes = [...state.hostTypes, described];
     state.hostsOfType.push(0);
   }
-  if (host.isOwn) {
+  if (host.isOwn && described.gpuLabel === undefined) {
     state.hostsOfType[host.type]!--;
     state.hostsOfType[type]!++;
   } else host.requestedType = host.type;

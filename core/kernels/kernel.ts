@@ -102,7 +102,7 @@ export function waitStep(state: State, session: Session): number {
 /** Puts the kernel in the placement queue, where its missing replicas wait for hosts. */
 export function awaitHosts(state: State, session: Session): void {
   const { id, need, gpuType } = session;
-  const isNew = votingReplicas(session) === 0;
+  const isNew = votingReplicas(session) === 0 && !(state.site && session.executed > 0);
   const { gpuMillis, cpuMillis, memoryMb, vramMb } = need;
   session.waitingSince = state.now;
   const count = state.site === undefined ? '' : `,${session.replicaCount}`;

@@ -126,7 +126,8 @@ function placeWaiting(state: State): void {
       markActive(state, session);
     } else {
       if (!isAlone || placementNeeds.get(session.waitingAs) === 1) refused.add(session.waitingAs);
-      if (!isAlone && votingReplicas(session) === 0) smallest.push(session);
+      if (!isAlone && state.site === undefined && votingReplicas(session) === 0)
+        smallest.push(session);
       at++;
     }
   }
@@ -177,7 +178,10 @@ function tryPlace(state: State, session: Session): boolean {
       placed.push(index);
     }
   }
-  if (lacking > 0 && isNew) {
+  // After all its hosts were down, a live kernel goes on with the majority that has returned.
+  const resumes =
+    state.site !== undefined && session.executed > 0 && lacking * 2 < session.replicas.length;
+  if (lacking > 0 && isNew && !resumes) {
     for (const index of placed) unclaim(state, session, session.replicas[index]!);
     placed.length = 0;
   }

@@ -16,7 +16,7 @@ const SIZE = /^(\d+(?:\.\d+)?)(G|GB|GiB|MB|MiB)$/i;
 /** A card that is sold with 24 GB may report 22.5 GiB, so a requested GB is 10^9 bytes. */
 const MB_PER_UNIT: Readonly<Record<string, number>> = { g: 953, gb: 953, gib: 1024, mb: 1, mib: 1 };
 
-type Gpus = Pick<HostType, 'gpuModels' | 'gpuSizesMb'>;
+type Gpus = Pick<HostType, 'gpuModels' | 'gpuSizesMb' | 'gpuLabel'>;
 
 /** The memory that a word such as `40GB` asks for; undefined for other words. */
 function leastMbOf(word: string): number | undefined {
@@ -39,8 +39,10 @@ function isNamed(model: string, word: string): boolean {
 }
 
 /** The bit set of the GPUs for which every word of `gpuType` holds. */
-export function matchingGpus({ gpuModels = [], gpuSizesMb = [] }: Gpus, gpuType: string): number {
-  const words = gpuType.split(' ').filter((word) => word !== '');
+export function matchingGpus(gpus: Gpus, gpuType: string): number {
+  const { gpuModels = [], gpuSizesMb = [], gpuLabel = '' } = gpus;
+  const labels = gpuLabel.split(' ');
+  const words = gpuType.split(' ').filter((word) => word !== '' && !labels.includes(word));
   let matching = 0;
   for (const [gpu, model] of gpuModels.entries()) {
     const holds = (word: string): boolean => {

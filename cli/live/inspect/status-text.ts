@@ -1,4 +1,5 @@
 import { formatDuration } from '../../../core/config/duration.ts';
+import { counted } from '../../../core/text.ts';
 import type {
   HostStatus,
   KernelStatus,
@@ -40,20 +41,18 @@ export function statusText(status: SystemStatus): string {
   return parts.join('\n');
 }
 
-/** Names the kernels with fewer replicas on working hosts than the site aims at. */
+/** Counts the kernels with fewer replicas on working hosts than the site aims at. */
 function fewReplicasText({ hosts, kernels }: SystemStatus): string[] {
-  const few = kernels.flatMap(({ id, replicas, targetReplicas = 0 }) => {
-    const { length } = replicas.filter(({ host }) =>
-      hosts.some((each) => each.id === host && each.up),
-    );
-    return length > 0 && length < targetReplicas
-      ? `${id.slice(0, SHORT_ID)} has ${length} of ${targetReplicas} replicas`
-      : [];
-  });
-  if (few.length === 0) return [];
-  return [
-    `${few.join(', ')}. A kernel gains the others between cells, once each can have a host.\n`,
-  ];
+  const up = new Set(hosts.flatMap(({ id, up }) => (up ? id : [])));
+  const counts = new Map<string, number>();
+  for (const { replicas, targetReplicas = 0 } of kernels) {
+    const { length } = replicas.filter(({ host }) => up.has(host));
+    const size = `${length} of ${targetReplicas} replicas`;
+    if (length > 0 && length < targetReplicas) counts.set(size, (counts.get(size) ?? 0) + 1);
+  }
+  if (counts.size === 0) return [];
+  const few = Array.from(counts, ([size, count]) => `${counted(count, 'kernel')} with ${size}`);
+  return [`${few.join(', ')}; the others follow once each can have a host\n`];
 }
 
 export function hostsText(hosts: readonly HostStatus[]): string {

@@ -18,13 +18,15 @@ export const ELASTIC_SHAPE = z.object({ minHosts: z.int().min(0), command: z.str
 
 /**
  * Merges the autoscaling settings given for this start into those of the previous start (`before`).
- * `most` is the maximum number of hosts. Returns undefined if autoscaling is off.
+ * `most` is the maximum number of hosts. Returns undefined if autoscaling is off. A site that
+ * `isFrugal` rents no host in advance, unless it has none.
  * @throws NbosError usage
  */
 export function describedElastic(
   given: Settings,
   before: Elastic | undefined,
   most: number,
+  isFrugal = false,
 ): Elastic | undefined {
   const wanted = given['min-hosts'];
   const path = given['provision-command'];
@@ -35,7 +37,7 @@ export function describedElastic(
       `--min-hosts ${wanted}: there are ${most} hosts at most`,
       'Raise --hosts or lower --min-hosts.',
     );
-  const minHosts = Math.min(most, wanted ?? before?.minHosts ?? most);
+  const minHosts = Math.min(most, wanted ?? before?.minHosts ?? (isFrugal && command ? 1 : most));
   return minHosts === most && command === '' ? undefined : { minHosts, command };
 }
 

@@ -62,7 +62,8 @@ export async function describedCluster(given: Settings, data: string): Promise<C
   const hosts = joins === undefined ? await describedHosts(given, before) : (before?.hosts ?? []);
   const docker = describedDocker(given, before?.docker);
   const most = Math.max(joins?.most ?? 1, hosts.length);
-  const elastic = describedElastic(given, before?.elastic, most);
+  const { rentsForStandbys } = siteDefaults(releaseInForce(given.defaults, before)).limits;
+  const elastic = describedElastic(given, before?.elastic, most, rentsForStandbys === 0);
   const second = describedSecond(given, before?.second, joins !== undefined);
   const options = describedOptions(given);
   const grants = describedGrants(given, before?.grants);

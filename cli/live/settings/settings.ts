@@ -214,9 +214,13 @@ export const GATEWAY = {
     'positive',
     'number of hosts (default 4, or 1 if nbos up finds GPUs); with --listen, an optional limit (16 with autoscaling)',
   ),
-  'min-hosts': setting('count', 'minimum number of hosts, with autoscaling (default: all)', {
-    stored: 'elastic.minHosts',
-  }),
+  'min-hosts': setting(
+    'count',
+    'minimum number of hosts, with autoscaling (default: all; 1 if a new site rents)',
+    {
+      stored: 'elastic.minHosts',
+    },
+  ),
   'gpus-per-host': setting(
     'count',
     'simulated GPUs of a host (default 2); with --listen, an optional limit, or the GPUs of a rented machine',

@@ -2,7 +2,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { allGpuTypes, hasGpuType, matchingGpus } from '../../../core/state/gpu-types.ts';
 import { gpusText } from '../../../core/text.ts';
 import { type KernelMeta, usualNeed } from '../../log/entries.ts';
-import { type GpuList, gpuListOf, gpuListText } from '../hosts/description.ts';
+import { type GpuList, gpuListOf, gpuListText, isLabel } from '../hosts/description.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { Provisioning } from '../hosts/provisioning.ts';
 import type { Cell } from '../kernels/cell.ts';
@@ -134,7 +134,8 @@ export class Allowance {
       );
     // Simulated GPUs have the types that the operator has configured.
     const hasConfigured = provisioning.startsHosts || real.length === 0;
-    return [...real, ...hostTypes.slice(0, hasConfigured ? config.hostTypes.length : 0)];
+    const configured = hostTypes.slice(0, config.hostTypes.length);
+    return [...real, ...configured.filter(({ gpuType }) => hasConfigured || isLabel(gpuType))];
   }
 
   /** Why no host can provide GPUs of this type or least size, with those that exist; or ''. */

@@ -7,7 +7,14 @@ import type { AgentHello } from '../../wire/messages.ts';
 
 /** Turns what an agent says about its machine into a host type for the scheduler. */
 
-export type GpuList = Pick<HostType, 'gpuType' | 'gpuModels' | 'gpuSizesMb'>;
+export type GpuList = Pick<HostType, 'gpuType' | 'gpuModels' | 'gpuSizesMb' | 'gpuLabel'>;
+
+const NVIDIA_MODEL = /\b([ABHKLPTV]\d|G[BH]\d|[RG]TX)/i;
+
+/** Whether a configured `gpuType` is the operator's own word, which no host can contradict. */
+export function isLabel(gpuType: string): boolean {
+  return gpuType !== '' && !NVIDIA_MODEL.test(gpuType);
+}
 
 /** The names and sizes of a host's first `most` GPUs; undefined unless they are real. */
 export function gpuListOf(hello: AgentHello, most = MAX_DEVICES): GpuList | undefined {
@@ -45,6 +52,9 @@ export function describedType(
   const configured = config.hostTypes.find(
     (type) => type.gpus === gpus && matchingGpus(real ?? {}, type.gpuType) !== 0,
   );
+  // Hosts get labels in the order of `hostTypes`, except those that a renting site owns.
+  const keepsLabel = isLabel(requested.gpuType) && (config.fixed || !lendsAll);
+  if (keepsLabel) return { ...requested, ...gpuListOf(hello, requested.gpus), maxHosts: 0 };
   const nominal = hostTypesOf({ ...config, hostTypes: [], gpusPerHost: gpus })[0]!;
   const { cpus = 0, memoryMb = 0 } = hello.machine ?? {};
   return {

@@ -81,6 +81,8 @@ export interface LiveHost {
   memory?: HostMemory & { at: number };
   /** the memory of the host's real GPUs, from its latest heartbeat */
   gpuReport?: GpuReport | undefined;
+  /** see `HostType` */
+  gpuLabel?: string | undefined;
   /** forecast of when the host's disk will be full */
   readonly disk: DiskForecast;
   /** the host's unusable GPUs, by the host's own GPU numbers */
@@ -395,6 +397,7 @@ export class Hosts {
     const requested = state.hostTypes[state.hosts[number]!.type]!;
     const lendsAll = isOwn && usesAllGpus === 1 && !isLimited;
     const described = describedType(state, requested, host.hello!, lendsAll);
+    host.gpuLabel = described?.gpuLabel;
     loop.post({
       kind: 'host-up',
       host: number,

@@ -3,7 +3,7 @@ import { backoffMs } from '../../../core/backoff.ts';
 import { matchingGpus } from '../../../core/state/gpu-types.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import type { Uses } from '../shared.ts';
-import { gpuListOf, gpuListText } from './description.ts';
+import { gpuListOf, gpuListText, isLabel } from './description.ts';
 import type { Drains } from './drains.ts';
 import { HostPool } from './host-pool.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
@@ -96,8 +96,9 @@ export class Provisioning {
       loop.core.state.config.hostTypes.find((each) => each.name === name) ?? {};
     const hello = hosts.get(id)?.hello;
     const real = hello && gpuListOf(hello);
-    // On older sites, `gpuType` may be a mere label.
-    if (!real || limits.usesAllGpus === 0 || matchingGpus(real, gpuType) !== 0) return '';
+    // Sites with older defaults have always taken such a machine.
+    if (limits.usesAllGpus === 0 || isLabel(gpuType)) return '';
+    if (!real || matchingGpus(real, gpuType) !== 0) return '';
     return `${id} has ${gpuListText(real)}, but hostTypes promises ${gpuType} for "${name}"`;
   }
 

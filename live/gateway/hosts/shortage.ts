@@ -14,7 +14,8 @@ export function hostShortage(state: State, hosts: Hosts, kernel: LiveKernel): st
   const { replicas } = session;
   const placed = replicas.filter((replica) => replica.state !== 'missing').length;
   // The replicas of a group are placed all at once. After that, a majority is enough.
-  const ofGroup = placed === 0 ? replicas.length : Math.floor(replicas.length / 2) + 1;
+  const ofGroup =
+    placed === 0 && session.executed === 0 ? replicas.length : Math.floor(replicas.length / 2) + 1;
   const needed = mayHaveSeveralVoters(kernel) ? ofGroup : 1;
   // The scheduler avoids a host for a while after a replica failed to start or join there, and then
   // retries by itself. Count such hosts as available, because the operator need not add any.

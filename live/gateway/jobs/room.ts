@@ -30,7 +30,9 @@ type Asked = RoleFields & Pick<JobRecord, 'cpus' | 'memoryMb' | 'gpuType'>;
 export function machineOf(host: LiveHost | undefined): Machine | undefined {
   if (host?.hello === undefined) return undefined;
   const { gpus, cpuMillis, memoryMb, machine } = host.hello;
-  return { gpus, gpuList: gpuListOf(host.hello), cpus: cpuMillis / 1000, memoryMb, ...machine };
+  const real = gpuListOf(host.hello);
+  const gpuList = real && { ...real, gpuLabel: host.gpuLabel };
+  return { gpus, gpuList, cpus: cpuMillis / 1000, memoryMb, ...machine };
 }
 
 /** What a job requests of a machine, with the defaults filled in. */

@@ -246,7 +246,7 @@ test('a kernel that is recovered on the only host runs there, and the status cou
   assert.is(admin.status(BOSS).kernels[0]!.hostShortage, undefined, 'it needs recovery first');
   assert.is((await admin.recover(id, { from: 'store' })).hostShortage, undefined);
   assert.is((await client.reply(client.run('print 2')))['status'], 'ok');
-  assert.match(statusText(admin.status(BOSS)), 'has 1 of 3 replicas');
+  assert.match(statusText(admin.status(BOSS)), '1 kernel with 1 of 3 replicas');
 });
 
 test.run();

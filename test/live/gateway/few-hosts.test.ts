@@ -95,6 +95,15 @@ test('with one of three hosts drained, a new and an archived kernel run, and gro
   await until(() => both.every((kernel) => voters(kernel) === 3), 'both have grown');
 });
 
+test('after all three hosts were down, a kernel goes on when two are back', async () => {
+  kit = startKit({ hosts: 3 });
+  const kernel = await create(kit);
+  await runs(kernel, 'set score');
+  for (const host of kit.agents.hosts) await lose(host);
+  for (const host of ['h1', 'h3']) kit.agents.hello(host);
+  await runs(kernel, 'print 1');
+});
+
 test('a third host that cannot take a replica leaves the kernel with one', async () => {
   kit = startKit({ hosts: 3, connected: ['h1', 'h2'] });
   const kernel = await create(kit);

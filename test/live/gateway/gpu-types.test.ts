@@ -129,6 +129,18 @@ test('a spare host is brought into use for its type of GPU', async () => {
   assert.is(place(), 'h4/1');
 });
 
+test("hostTypes cannot make an H100 of a T4, but the operator's own labels hold", async () => {
+  const size = { gpus: 1, cpuMillis: 8_000, memoryMb: 61_000, vramMb: 16_000 };
+  const type = { ...size, speed: 1, maxHosts: 1, pricePerHour: 0 };
+  const hostTypes = ['H100', 'large', 'T4', 'L4'].map((name) => ({ ...type, name, gpuType: name }));
+  start({ defaults: '0.5.0', config: { hostTypes, replicas: 1 } });
+  const { run, place } = await notebook();
+  await run('%%gpus 1 H100\nprint 1');
+  assert.is(place(), 'h4/1');
+  await run('%%gpus 1 type=large\nprint 1');
+  assert.is(place(), 'h2/0');
+});
+
 test('only whole parts of a name match', () => {
   const gpuModels = ['NVIDIA L40S', 'NVIDIA A100-SXM4-80GB', 'NVIDIA GeForce RTX 4090'];
   const expected = { L4: 0, A10: 0, l40s: 1, 'A100 SXM4': 2, rtx4090: 4, nvidia: 7, '-': 0 };

@@ -138,4 +138,19 @@ test("a host's own options win, and it names those of the gateway that need a re
   assert.equal(limits.current, { ...sent, undoMb: 1, logMb: 1 });
 });
 
+test('a new site takes any number of hosts, but rents one at first and 16 at most', async () => {
+  const site = (more: object) =>
+    describedCluster({ listen: '127.0.0.1:7400', ...more }, '/nonexistent');
+  const renting = { 'provision-command': '/bin/true' };
+  const sites = await Promise.all([{}, renting, { ...renting, defaults: '0.5.0' }].map(site));
+  assert.equal(
+    sites.map(({ joins, elastic }) => [elastic?.minHosts, joins!.most]),
+    [
+      [undefined, 1_000],
+      [1, 16],
+      [16, 16],
+    ],
+  );
+});
+
 test.run();
