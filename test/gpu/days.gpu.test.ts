@@ -85,7 +85,11 @@ async function liveHere(lab: Lab, { people, actions }: Day, folder: string): Pro
       const isAlone = open.every((count, other) => other === person || count === 0);
       const number = ++started;
       cells[person] = lab.start(notebooks[person]!, code);
-      const { status, evalue = '' } = await cells[person].done;
+      const { status, evalue = '' } = await cells[person].done.catch((error) => {
+        throw new Error(
+          `${error}. The last cells showed: ${cells.map((each) => textOf(each?.outputs ?? [])).join('\n--\n')}`,
+        );
+      });
       printed += `${textOf(cells[person].outputs)}${evalue}`;
       if (status === 'ok') return;
       assert.not.ok(isAlone && number === started, `it failed beside idle notebooks: ${evalue}`);
