@@ -29,6 +29,8 @@ def load(mb):
 def catching(function, mb):
     try: function(mb)
     except torch.OutOfMemoryError: refusals.append(function.__name__)`;
+/** Without parking, the scheduler would spare each such model for minutes, as slow to save. */
+const NOTHING_TO_SAVE = ['storeWriteMbPerS=100000', 'stateLoadMbPerS=100000', 'rebuildMs=1000'];
 const PLAIN_KERNEL = `${LIBRARY}
 import sys
 for line in sys.stdin:
@@ -127,7 +129,7 @@ for (const seed of seedsWith(seedCount(2, 2), []))
       const day = randomDay(seed, { mostPeople: 3, cells: 8 });
       const fits = await fitsPlainly(day);
       const folder = mkdtempSync(join(tmpdir(), 'nbos-day-'));
-      const lab = await Lab.up(1, ['timeSliceMs=1h']);
+      const lab = await Lab.up(1, ['timeSliceMs=1h', ...NOTHING_TO_SAVE]);
       try {
         const printed = await liveHere(lab, day, folder);
         const gaveWay = /parked"|"owedMb"|"rebuilt"/.test(await lab.journal());
