@@ -1,4 +1,5 @@
 import { delimiter, dirname, join, sep } from 'node:path';
+import type { Rights } from '../../grants/grant.ts';
 import {
   containerVariables,
   datasetVariables,
@@ -26,6 +27,8 @@ export interface InsideOptions {
   workspace: string;
   /** Whether the workspace is a local directory that the agent can inspect. */
   isHere: boolean;
+  /** The uid of kernels whose users have no Unix account. */
+  uid?: number;
   /** PATH of the image */
   searched: string;
   /** The agent's own environment variables, some of which are passed on to the container. */
@@ -39,10 +42,11 @@ export interface InsideOptions {
  * read-only.
  */
 export async function launchInside(
-  { workspace, isHere, searched, outer: all, named }: InsideOptions,
+  host: InsideOptions,
   { argv, env: own, hashSeed, cwd, rights = {}, ...user }: LaunchOptions,
   mountCheckMs = ENGINE_LIMITS.mountCheckMs,
 ): Promise<Launch> {
+  const { workspace, isHere, searched, outer: all, named } = host;
   const { account, datasets } = rights;
   const { reached, packages } = placeOf(workspace, user, account);
   const kernel = { ...datasetVariables(datasets, placeOfDataset), ...own };
@@ -52,7 +56,7 @@ export async function launchInside(
   const machine = account === undefined ? {} : await machineVariables();
   const outer = containerVariables(withMachineVariables(all, named, machine), named, reached);
   const env = {
-    HOME: account?.folder && workspace ? join(workspace, account.folder) : HOME,
+    HOME: await homeOf(host, reached[0]!, rights, mountCheckMs),
     USER: account?.name ?? USER,
     LOGNAME: account?.name ?? USER,
     PATH: programs.join(delimiter),
@@ -72,4 +76,23 @@ export async function launchInside(
   // A folder that was removed since the kernel was made must not keep a replica from starting.
   const found = isInside && isHere ? await entriesAt([`${cwd}/.`], mountCheckMs) : [];
   return { ...whole, cwd: found.length > 0 ? cwd : home };
+}
+
+/**
+ * The kernel's HOME: its user's directory, so that downloads and settings outlive the container.
+ * For a user who sees the whole workspace, that is the workspace, if kernels can write there.
+ */
+async function homeOf(
+  { workspace, isHere, uid }: InsideOptions,
+  folder: string,
+  { account, gatewayUser }: Rights,
+  ms: number,
+): Promise<string> {
+  if (workspace === '') return HOME;
+  if (account !== undefined) return account.folder ? join(workspace, account.folder) : HOME;
+  if (folder !== workspace || !isHere) return folder;
+  const [entry] = await entriesAt([`${folder}/.`], ms);
+  const isWritable =
+    entry && ([uid, gatewayUser?.uid].includes(entry.uid) || (entry.mode & 0o002) !== 0);
+  return isWritable ? folder : HOME;
 }

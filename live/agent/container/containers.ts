@@ -173,7 +173,14 @@ class ContainerPlace implements KernelPlace {
         : searchedIn(await imageOf(engine, image, host.log));
     const { workspace, workspaceMount, named = [] } = host;
     const isHere = workspaceMount === '';
-    const inside = { workspace, isHere, searched, outer: process.env, named };
+    const inside = {
+      workspace,
+      isHere,
+      searched,
+      outer: process.env,
+      named,
+      uid: this.#parts.owner.uid,
+    };
     return launchInside(inside, options, engine.limits.mountCheckMs);
   }
 

@@ -196,7 +196,11 @@ test("of this machine's environment only what applies in a container goes in", a
   assert.is(env['KERNEL_A'], '1');
   assert.is(env['PYTHONHASHSEED'], '3');
   assert.is(env['PATH'], `/bin:${folder}/.nbos/ann/python/bin`);
-  assert.is(env['HOME'], '/tmp');
+  assert.is(env['HOME'], '/tmp', 'kernels cannot write in this workspace');
+  const owned = await launchInside({ ...inside, uid: process.getuid!() }, { ...asked, cwd });
+  assert.is(owned.env['HOME'], folder);
+  const apart = await launchInside(inside, { ...asked, cwd, folders: ['ann', 'shared'] });
+  assert.is(apart.env['HOME'], join(folder, 'ann'));
   assert.is(env['JPY_PARENT_PID'], undefined);
   assert.ok(argv.includes('--HistoryManager.hist_file=:memory:'));
   const outside = await launchInside(inside, { ...asked, cwd: '/usr' });
