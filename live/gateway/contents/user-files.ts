@@ -7,7 +7,7 @@ import { type Locate, locateIn } from '../kernels/notebook.ts';
 import type { KernelSpec, SpecAsker } from '../kernels/service.ts';
 import { foldersOf, makeFolders, SHARED_FOLDER, type WorkspaceSettings } from '../users/folders.ts';
 import type { User } from '../users/people.ts';
-import { isUnconfined } from './accounts/channel.ts';
+import { hasOwnFolder } from './accounts/channel.ts';
 import type { AccountProcesses } from './accounts/processes.ts';
 import { findOwnSpecs } from './own-specs.ts';
 import { partsOf } from './walk.ts';
@@ -93,7 +93,7 @@ export class UserFiles {
     const seesAll = folders === undefined;
     return this.#filesOver(
       seesAll ? '' : basename(account.folder),
-      isUnconfined(this.#settings, account),
+      hasOwnFolder(this.#settings, account),
       (name, args) => processes.call(account, { name, args, seesAll }),
     );
   }

@@ -25,9 +25,11 @@ export interface View {
   isOfOthers: (top: string) => boolean;
   /** this process has the user's own Unix account, so file permissions protect other users */
   hasAccount?: boolean;
+  /** whether files whose names begin with a dot are served */
+  showsHidden?: boolean;
   /**
-   * The user's kernels can do all that this process can. Hidden files are then served, and links
-   * in the user's own directory may lead anywhere.
+   * The user's kernels can do all that this process can, so links in the user's own directory may
+   * lead anywhere.
    */
   isUnconfined?: boolean;
 }
@@ -55,8 +57,13 @@ export class Walk {
   readonly #hidden: Promise<ReadonlySet<string>>;
   readonly #isOfOthers: (top: string) => boolean;
   readonly #isUnconfined: boolean;
+  readonly #showsHidden: boolean;
 
-  constructor(root: string, { folders, home, hidden, isOfOthers, isUnconfined = false }: View) {
+  constructor(
+    root: string,
+    { folders, home, hidden, isOfOthers, isUnconfined = false, showsHidden = false }: View,
+  ) {
+    this.#showsHidden = showsHidden;
     this.#isUnconfined = isUnconfined;
     this.#home = home;
     this.#root = root;
@@ -82,7 +89,7 @@ export class Walk {
     follow: boolean,
     use: (place: Place) => Promise<T>,
   ): Promise<T> {
-    if (!this.#isUnconfined && isHidden(wanted.join('/'))) throw missing(wanted);
+    if (!this.#showsHidden && isHidden(wanted.join('/'))) throw missing(wanted);
     let parts = wanted;
     /** `parts` begin at the root directory, not at the workspace */
     let isOutside = false;

@@ -105,7 +105,7 @@ export class Workspace {
     return this.#inFolder(path, async (folder, isTop) => {
       const names = (isTop && this.#folders) || (await namesIn(folder, path, most));
       const entries: Entry[] = [];
-      const unlisted = this.#view.isUnconfined ? '.nbos-' : '.';
+      const unlisted = this.#view.showsHidden ? '.nbos-' : '.';
       for (const name of names.filter((each) => !each.startsWith(unlisted)).sort()) {
         const entry = await this.#entryIn(folder, [...parts, name]).catch(() => undefined);
         if (entry !== undefined) entries.push(entry);

@@ -464,7 +464,8 @@ test('only an unconfined view has hidden files, and follows its own links out', 
     isOfOthers: (top: string) => top !== 'ann',
   };
   const confined = new Workspace(http.folder, view);
-  const free = new Workspace(http.folder, { ...view, isUnconfined: true });
+  const free = new Workspace(http.folder, { ...view, isUnconfined: true, showsHidden: true });
+  const contained = new Workspace(http.folder, { ...view, showsHidden: true });
   const read = (files: Workspace, path: string) =>
     files.read(path, 1e6).then(String, ({ status }) => status);
   assert.equal(await confined.list('ann', 50), []);
@@ -484,6 +485,8 @@ test('only an unconfined view has hidden files, and follows its own links out', 
     'ann/data/..',
   ])
     assert.is(await read(free, path), 404, path);
+  assert.is(await read(contained, 'ann/.env'), 'new');
+  assert.is(await read(contained, 'ann/data/result'), 404);
   await free.remove('ann/data', 50);
   assert.equal(await readdir(disk), ['result']);
 });

@@ -14,6 +14,7 @@ import { Workspace } from '../workspace.ts';
 import {
   type BrokerSettings,
   type Call,
+  hasOwnFolder,
   isUnconfined,
   type Outcome,
   receive,
@@ -84,6 +85,7 @@ async function perform(call: Call, settings: WorkspaceSettings, account: Account
     hidden,
     isOfOthers: (top) => !isShared && top !== own,
     hasAccount: true,
+    showsHidden: hasOwnFolder(settings, account),
     isUnconfined: isUnconfined(settings, account),
   });
   return Reflect.apply(workspace[call.name as keyof Workspace], workspace, call.args);

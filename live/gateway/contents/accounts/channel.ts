@@ -68,13 +68,18 @@ export function receive<Message>(socket: Socket, take: (message: Message) => voi
   });
 }
 
-/**
- * Whether the account's kernels are plain processes on this machine, with a directory of their own.
- * The gateway's own account has none.
- */
+/** Whether the account has a directory of its own. The gateway's account has none. */
+export function hasOwnFolder(
+  { isShared }: Pick<BrokerSettings, 'isShared'>,
+  account: Account,
+): boolean {
+  return !isShared && account.folder !== '';
+}
+
+/** Whether the account's kernels are plain processes on this machine, with a directory of their own. */
 export function isUnconfined(
   { isContained, isShared }: Pick<BrokerSettings, 'isContained' | 'isShared'>,
   account: Account,
 ): boolean {
-  return !isContained && !isShared && account.folder !== '';
+  return !isContained && hasOwnFolder({ isShared }, account);
 }
