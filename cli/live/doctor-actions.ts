@@ -40,7 +40,9 @@ export async function runChecks(
   given: Arguments,
   tell: (finding: Finding) => void,
 ): Promise<Finding[]> {
-  const host = hostSettings(storedArguments(given) ?? withInstalledSite(given));
+  const host = hostSettings(
+    storedArguments(given) ?? withRememberedSite(given) ?? withInstalledSite(given),
+  );
   const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
   const isOfHost = kernel === undefined && container === undefined;
   if (isOfHost && isSet(given, 'gpu')) return examineGpus(given, host, tell);
@@ -63,6 +65,31 @@ export async function runChecks(
     );
   findings.forEach(tell);
   return findings;
+}
+
+/**
+ * With --data alone, adds the site file with which that directory's gateway last started.
+ * @throws NbosError file-not-found
+ */
+function withRememberedSite(given: Arguments): Arguments | undefined {
+  const data = textOf(given, 'data');
+  // The diagnosis of a dead kernel reads only logs.
+  if (data === undefined || (given['config'] ?? given['kernel']) !== undefined) return undefined;
+  let config: string | undefined;
+  try {
+    config = readCluster(dataFolder(data))?.site?.path;
+  } catch (error) {
+    printNote(given, `warning: no site file is used: ${(error as Error).message}`);
+  }
+  if (config === undefined) return undefined;
+  if (!existsSync(config))
+    throw new NbosError(
+      'file-not-found',
+      `the system in ${data} is described by ${config}, which is not there`,
+      'Put it back, or name another file with --config.',
+    );
+  printNote(given, `using ${config}`);
+  return { ...given, config };
 }
 
 /** On a server of `nbos install`, root examines that site unless the flags name another. */
