@@ -135,7 +135,7 @@ function addServing(program: Program, load: LoadPolicy): void {
       list: flag('list the invitations that are still valid'),
       withdraw: word('withdraw the invitation with this id'),
     },
-    async (given) => (await import('./site/invite.ts')).invite(given),
+    async (given) => (await import('./invite-actions.ts')).invite(given),
   );
 }
 
@@ -401,6 +401,7 @@ function addImageGroup(program: Program): void {
         tag: word('name of the image (default notebookos/kernel:1)'),
         base: word('Debian base image (default debian:bookworm-slim)'),
         bootstrap: flag('make the base by debootstrap, where no registry can be reached (root)'),
+        torch: flag('add PyTorch with CUDA, and name the image notebookos/torch:1'),
         slim: flag('leave out the C++ compiler, which torch.compile needs'),
       },
       async (given) => (await import('./image-actions.ts')).buildKernelImage(given),

@@ -3,6 +3,7 @@ import type { KeyPair } from '../keys/keys.ts';
 import type { Gatekeeper } from '../keys/zap.ts';
 import type { KernelMeta } from '../log/entries.ts';
 import type { KernelStore } from '../stores/kernel-store.ts';
+import type { DeferredEndpoint } from '../wire/link-server.ts';
 import type { HostAddress, HostOptions, MemberAddress } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import type { GpuAccess } from './gpu/access.ts';
@@ -40,6 +41,8 @@ export interface Reach {
   advertise: string;
   /** Port that peers are told to connect to. 0 means the listening port. */
   advertisePort: number;
+  /** The endpoint for other machines, on a site that listens only once it has invited one. */
+  deferred?: DeferredEndpoint;
 }
 
 export const LOOPBACK: Reach = {

@@ -262,6 +262,7 @@ class RunningAgent implements Agent {
     const options: PeerOptions = {
       ...{ host, keys, allowed, log, nearby },
       endpoint: isKnown ? known : `${on}${reach.port}`,
+      deferred: reach.deferred,
       faults: this.#faults,
       beatMs: this.#limits.hostBeatMs,
       forwardMs: this.#limits.forwardMs,

@@ -10,7 +10,7 @@ export { datasetMountsOf } from './container/dataset-mounts.ts';
 export { type DockerSettings, STANDARD_DOCKER } from './container/docker-settings.ts';
 export { type Engine, engineAt, refuseUnfit, statusOf } from './container/engine.ts';
 export { DEFAULT_IMAGE, KERNEL_ARGV } from './container/names.ts';
-export { isOpenNetwork } from './container/network.ts';
+export { isOpenNetwork, provideOwnNetwork } from './container/network.ts';
 export { takePrecedence } from './container/precedence.ts';
 export { own } from './container/state-share.ts';
 export { ownerOf, workspaceMountOf } from './container/workspace-mount.ts';

@@ -13,6 +13,7 @@ import { AllowList, keyPair, revoke, revokedKeys } from '../keys/keys.ts';
 import { consistentLimits } from '../options.ts';
 import { endpointOf } from '../wire/addresses.ts';
 import { AgentLinks } from '../wire/agent-links.ts';
+import type { DeferredEndpoint } from '../wire/link-server.ts';
 import type { AgentHello, HostOptions } from '../wire/messages.ts';
 import type { Nearby } from '../wire/nearby.ts';
 import { Admin, type AdminService } from './admin.ts';
@@ -72,6 +73,8 @@ export interface GatewayOptions {
   linkPort: number;
   /** address for agent connections; loopback by default */
   linkHost?: string;
+  /** a further endpoint for agents, which opens once a host has been invited */
+  deferredLink?: DeferredEndpoint | undefined;
   /** ids of the hosts that belong to the system, in order */
   hosts: readonly string[];
   /** largest number of hosts, including those that join later; by default the length of `hosts` */
@@ -202,6 +205,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const allowed = new AllowList(keysFolder);
   const links: AgentLinks = new AgentLinks({
     endpoint: endpointOf({ host: options.linkHost ?? '127.0.0.1', port: options.linkPort }),
+    deferred: options.deferredLink,
     ...{ keys, allowed, log, nearby: options.nearby, answerMs: limits.hostAnswerMs },
     refusal: (hello) =>
       refusalOf(hello, keys, allowed, 'agent') ||

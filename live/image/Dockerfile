@@ -1,18 +1,33 @@
-# The image that kernels run in: Python with ipykernel, NumPy and pip, and nothing of NotebookOS.
-# User 1000 has a name, since programs ask who they run as.
+# The image that kernels run in: Python with ipykernel, NumPy and pip, the usual tools of a terminal,
+# and no code of NotebookOS. User 1000 has a name, since programs ask who they run as.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 RUN apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
-    python3-ipykernel python3-numpy python3-pip \
+    python3-ipykernel python3-numpy python3-pip python3-venv python-is-python3 \
+    ca-certificates curl git less nano openssh-client procps tmux unzip vim-tiny wget \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/debconf/* /var/log/apt \
     /usr/share/doc/* /usr/share/man/* \
- && useradd --uid 1000 --home-dir /tmp --no-create-home --shell /bin/bash kernel
+ && useradd --uid 1000 --home-dir /tmp --no-create-home --shell /bin/bash kernel \
+ && echo '[ -z "$TMUX" ] || [ -z "$NOTEBOOKOS_PATH" ] || PATH=$NOTEBOOKOS_PATH:$PATH' \
+    >/etc/profile.d/nbos.sh
 # torch.compile and Triton need these.
 ARG COMPILER="g++ python3-dev"
 RUN if [ -n "${COMPILER}" ]; then apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends ${COMPILER} \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /usr/share/doc/* /usr/share/man/*; fi
+# The certificates for a mirror of PyPI are optional, but COPY needs one file that exists.
+COPY Dockerfile pip-cert.pe[m] /opt/nbos/
+ARG PIP_CERT
+ARG PIP_INDEX_URL
+# Exports and course links get an environment of their own, so that they upgrade no package of
+# kernels. Keep the versions in sync with cli/live/install/jupyterlab.ts.
+RUN python3 -m venv --system-site-packages --without-pip /opt/nbos/tools \
+ && /opt/nbos/tools/bin/python -m pip install --no-cache-dir nbconvert==7.17.2 nbgitpuller==1.3.0 \
+ && ln -s /opt/nbos/tools/bin/jupyter-nbconvert /opt/nbos/tools/bin/gitpuller /usr/local/bin/
+ARG PACKAGES=""
+RUN if [ -n "${PACKAGES}" ]; then \
+    PIP_BREAK_SYSTEM_PACKAGES=1 pip install --no-cache-dir ${PACKAGES}; fi
 ENV LANG=C.UTF-8 PYTHONUNBUFFERED=1
 USER 1000:1000
 CMD ["python3"]

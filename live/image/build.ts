@@ -1,15 +1,23 @@
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
+import { copyFile, mkdtemp, readdir, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NbosError } from '../../core/errors.ts';
-import { type Engine, statusOf } from '../agent/index.ts';
+import { type Engine, inheritedEnvironment, statusOf } from '../agent/index.ts';
 import { BOOTSTRAPPED_BASE, bootstrapBase } from './bootstrap.ts';
 import { followAnswers } from './engine-progress.ts';
 
 /** The image label that holds the hash of its Dockerfile and build arguments. */
 const RECIPE_LABEL = 'org.notebookos.recipe';
-const BUILD_MS = 30 * 60_000;
+const BUILD_MS = 60 * 60_000;
+/** Pinned, because each host builds its own image, and saved tensors move between hosts. */
+const TORCH_PACKAGES = 'torch==2.16.0 torchvision==0.29.2';
+const PIP_CERT = 'pip-cert.pem';
+
+/** The image that `nbos image build --torch` makes. */
+export const TORCH_IMAGE = 'notebookos/torch:1';
 
 /** The options of one build of the Docker image in which kernels run. */
 export interface ImageBuild {
@@ -22,6 +30,8 @@ export interface ImageBuild {
   readonly bootstrap: boolean;
   /** whether to leave the C++ compiler out of the image */
   readonly slim?: boolean;
+  /** whether to add PyTorch with CUDA */
+  readonly torch?: boolean;
   readonly signal: AbortSignal;
   readonly note: (text: string) => void;
 }
@@ -46,6 +56,7 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   const chosen = {
     ...(base === '' ? {} : { BASE: base }),
     ...(build.slim ? { COMPILER: '' } : {}),
+    ...(build.torch ? { PACKAGES: TORCH_PACKAGES } : {}),
   };
   const recipe = createHash('sha256')
     .update(readFileSync(join(folder, 'Dockerfile')))
@@ -55,26 +66,30 @@ export async function buildImage(build: ImageBuild): Promise<BuiltImage> {
   if (before?.recipe === recipe) return { id: before.id, built: false };
   if (build.bootstrap && (await imageAt(engine, base)) === undefined)
     await bootstrapBase(engine, note, signal);
-  const answers = await engine.ask(
-    'build of the image',
-    (docker) =>
-      docker.buildImage(
-        { context: folder, src: ['Dockerfile'] },
-        {
-          t: tag,
-          labels: { [RECIPE_LABEL]: recipe },
-          buildargs: { ...proxies(), ...chosen },
-          // Build on the host's network, because some Docker daemons have no other for downloads.
-          networkmode: 'host',
-          forcerm: true,
-          abortSignal: signal,
-        },
-      ),
-    { ms: BUILD_MS },
-  );
   const from = base === '' ? '' : ` from ${base}`;
   const what = `container engine ${engine.place}: build of ${tag}${from}`;
-  await followAnswers(answers as AsyncIterable<Buffer>, what, hintFor(build), note);
+  const context = await mkdtemp(join(tmpdir(), 'nbos-build-'));
+  try {
+    await copyFile(join(folder, 'Dockerfile'), join(context, 'Dockerfile'));
+    const options = {
+      t: tag,
+      labels: { [RECIPE_LABEL]: recipe },
+      buildargs: { ...proxies(), ...(await copyPipSettings(context)), ...chosen },
+      // Build on the host's network, because some Docker daemons have no other for downloads.
+      networkmode: 'host',
+      forcerm: true,
+      abortSignal: signal,
+    };
+    const src = await readdir(context);
+    const answers = await engine.ask(
+      'build of the image',
+      (docker) => docker.buildImage({ context, src }, options),
+      { ms: BUILD_MS },
+    );
+    await followAnswers(answers as AsyncIterable<Buffer>, what, hintFor(build), note);
+  } finally {
+    await rm(context, { recursive: true });
+  }
   const after = await imageAt(engine, tag);
   if (after === undefined)
     throw new NbosError('image-failed', `${what}: it ended without an image`, hintFor(build));
@@ -88,7 +103,8 @@ function hintFor({ bootstrap, base }: ImageBuild): string {
   return 'Where no registry can be reached: --bootstrap, or --base with an image that is there.';
 }
 
-async function imageAt(
+/** The image with this name, or undefined if the engine has none. */
+export async function imageAt(
   engine: Engine,
   name: string,
 ): Promise<{ id: string; recipe: string } | undefined> {
@@ -108,6 +124,31 @@ async function removeOld(engine: Engine, id: string): Promise<void> {
     .catch((error: unknown) => {
       if (![404, 409].includes(statusOf(error))) throw error;
     });
+}
+
+/**
+ * Copies the certificates that pip trusts into the build context, and returns build arguments.
+ * An index with a password is refused, because the image's history would show it.
+ */
+async function copyPipSettings(context: string): Promise<Record<string, string>> {
+  const env = inheritedEnvironment(process.env);
+  const index = env['PIP_INDEX_URL'];
+  if (process.env['PIP_INDEX_URL'] && !index)
+    throw new NbosError(
+      'image-failed',
+      'PIP_INDEX_URL has a password, which the image would keep',
+      'Unset it, or name an index that needs none.',
+    );
+  const cert = env['PIP_CERT'] || env['REQUESTS_CA_BUNDLE'] || env['SSL_CERT_FILE'];
+  if (cert)
+    await copyFile(cert, join(context, PIP_CERT)).catch(() => {
+      const hint = 'Name a PEM file in PIP_CERT.';
+      throw new NbosError('image-failed', `pip's certificates in ${cert} cannot be read`, hint);
+    });
+  return {
+    ...(index && { PIP_INDEX_URL: index }),
+    ...(cert && { PIP_CERT: `/opt/nbos/${PIP_CERT}` }),
+  };
 }
 
 /** The proxy variables as build arguments: a build does not inherit them by itself. */

@@ -14,6 +14,8 @@ export const INVITATION = z.object({
   secret: z.string(),
   /** SHA-256 hash of the gateway's TLS public key. Absent when a proxy terminates TLS. */
   pin: z.string().optional(),
+  /** Paths that a machine sees only if it has mounted the site's workspace and store. */
+  sharedPaths: z.array(z.string()).optional(),
 });
 /** The decoded value of NBOS_INVITATION, with which a new host finds and joins a gateway. */
 export type Invitation = z.infer<typeof INVITATION>;

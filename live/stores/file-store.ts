@@ -10,7 +10,7 @@ import type { Content, ObjectInfo, ObjectStore, PutMode, Reading } from './store
 import { denied, reasonIn, storeFull, unreachable } from './store-errors.ts';
 
 /** Directory of temporary files. It cannot clash with a key: no key begins with a dot. */
-const PARTS = '.parts';
+export const PARTS = '.parts';
 /** A temporary file unmodified for this long was left by a dead process. */
 const OLD_PART_MS = 3_600_000;
 

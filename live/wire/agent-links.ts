@@ -3,7 +3,7 @@ import type { KeyPair } from '../keys/keys.ts';
 import type { Gatekeeper } from '../keys/zap.ts';
 import { HOST_ANSWER_MS } from '../limits.ts';
 import type { Head } from './codec.ts';
-import { type LinkCounts, LinkServer } from './link-server.ts';
+import { type DeferredEndpoint, type LinkCounts, LinkServer } from './link-server.ts';
 import type {
   AgentHello,
   AgentNotice,
@@ -21,6 +21,7 @@ import { agentWords } from './vocabularies.ts';
 export interface AgentLinksOptions {
   /** tcp endpoint to listen on */
   endpoint: string;
+  deferred?: DeferredEndpoint | undefined;
   keys: KeyPair;
   allowed: Gatekeeper;
   log: Logger;
@@ -62,6 +63,7 @@ export class AgentLinks {
     const { endpoint, keys, allowed, log, nearby } = this.#options;
     this.#server = await LinkServer.listen({
       ...{ endpoint, keys, allowed, log, nearby, words: agentWords },
+      deferred: this.#options.deferred,
       onHello: (connection, head) =>
         head.t === 'hello' && this.#hello(connection, head as unknown as AgentHello),
       onMessage: (connection, head, frames) => this.#message(connection, head, frames),

@@ -1,6 +1,7 @@
 import type { Logger } from 'pino';
 import { Router } from 'zeromq';
 import { type ErrorCode, NbosError } from '../../core/errors.ts';
+import { Periodic } from '../async/periodic.ts';
 import type { KeyPair } from '../keys/keys.ts';
 import { type Domain, type Gatekeeper, guard } from '../keys/zap.ts';
 import { needsIpv6 } from './addresses.ts';
@@ -12,10 +13,17 @@ import { Outbox } from './outbox.ts';
 import { Arriving, inPieces, MAX_MESSAGE_BYTES, TAKES_PIECES } from './pieces.ts';
 import { LINK_SLICE_MS, receiveAll } from './receive.ts';
 
+/** A further endpoint of a server, which stays closed until `isDue` first returns true. */
+export interface DeferredEndpoint {
+  endpoint: string;
+  isDue(): boolean;
+}
+
 /** Settings and callbacks for a server that accepts encrypted connections from agents. */
 export interface LinkServerOptions {
   /** ZeroMQ endpoint to listen on; port 0, as in 'tcp://127.0.0.1:0', picks a free port */
   endpoint: string;
+  deferred?: DeferredEndpoint | undefined;
   keys: KeyPair;
   /** Decides which keys may connect; see AllowList. */
   allowed: Gatekeeper;
@@ -45,6 +53,7 @@ export interface LinkCounts {
 }
 
 const MAX_HEARTBEATS_MS = 3000;
+const DEFERRED_POLL_MS = 1_000;
 /**
  * A partly received message may be discarded after this much silence. A timeout is needed because
  * the socket does not report closed connections.
@@ -56,6 +65,9 @@ const ABANDONED_MS = 60_000;
  * with an allowed public key can connect.
  */
 export class LinkServer {
+  /** The endpoint that was bound at the start, with its actual port. */
+  readonly endpoint: string;
+  readonly #deferredPoll: Periodic | undefined;
   readonly #socket: Router;
   readonly #options: LinkServerOptions;
   readonly #domain: Domain;
@@ -70,6 +82,7 @@ export class LinkServer {
   #refusedHellos = 0;
   #dropped = 0;
   #closed = false;
+  #hasDeferredFailed = false;
 
   private constructor(options: LinkServerOptions, socket: Router, domain: Domain) {
     this.#options = options;
@@ -78,7 +91,11 @@ export class LinkServer {
     this.#outbox = new Outbox(socket, options.log, (frames) =>
       this.#lost((frames[0] as Buffer).toString('latin1')),
     );
-    const { nearby, keys } = options;
+    const { nearby, keys, deferred } = options;
+    this.endpoint = socket.lastEndpoint ?? options.endpoint;
+    this.#deferredPoll =
+      deferred && new Periodic(DEFERRED_POLL_MS, () => this.#bindIfDue(deferred));
+    if (deferred) this.#bindIfDue(deferred);
     this.#unlist =
       nearby?.add(keys.publicKey, {
         allowed: { nameOf: (key) => this.#known(key) },
@@ -88,7 +105,8 @@ export class LinkServer {
 
   /** Throws `port-taken` when the endpoint cannot be bound. */
   static async listen(options: LinkServerOptions): Promise<LinkServer> {
-    const ipv6 = await needsIpv6(options.endpoint);
+    const ipv6 =
+      (await needsIpv6(options.endpoint)) || (await needsIpv6(options.deferred?.endpoint ?? ''));
     const domain = await guard(options.allowed, options.log);
     const socket = new Router({
       ipv6,
@@ -128,9 +146,20 @@ export class LinkServer {
     return server;
   }
 
-  /** The bound endpoint, with its actual port. */
-  get endpoint(): string {
-    return this.#socket.lastEndpoint ?? this.#options.endpoint;
+  #bindIfDue({ endpoint, isDue }: DeferredEndpoint): void {
+    try {
+      if (!isDue()) return;
+      // An asynchronous bind would make the socket refuse all messages meanwhile.
+      this.#socket.bindSync(endpoint);
+      this.#deferredPoll?.stop();
+      this.#options.log.info({ endpoint }, 'listening for other hosts');
+    } catch (error) {
+      if (!this.#hasDeferredFailed)
+        this.#options.log.error(
+          `other hosts cannot connect to ${endpoint}: ${(error as Error).message}. Free that port; retrying`,
+        );
+      this.#hasDeferredFailed = true;
+    }
   }
 
   get counts(): LinkCounts {
@@ -169,6 +198,7 @@ export class LinkServer {
   close(): void {
     if (this.#closed) return;
     this.#closed = true;
+    this.#deferredPoll?.stop();
     this.#unlist();
     for (const line of this.#near.values()) line.close();
     this.#near.clear();

@@ -9,7 +9,7 @@ export type Step =
   | { kind: 'cell'; code: string; shown: string }
   | { kind: 'file'; name: string; text: string };
 
-const BLOCK = /(?:as `(\S+)`:\n\n)?```(\w+)\n(.*?)```(?:\n\n```text\n(.*?)```)?/gs;
+const BLOCK = /(?:(?:as|lines in) `(\S+)`:\n\n)?```(\w+)\n(.*?)```(?:\n\n```text\n(.*?)```)?/gs;
 
 /** Reads every code block of a page in docs/tutorials, and fails on one that it cannot run. */
 export function readSteps(page: string): Step[] {

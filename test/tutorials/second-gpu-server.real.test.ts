@@ -2,51 +2,53 @@
 
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { missingServer, type Person, Server } from '../live/install/server.ts';
+import { missingServer, type Person, Server, SHARE_FILES } from '../live/install/server.ts';
 import { testWithPart } from '../skip.ts';
 import { scratchFolder } from '../traces/scratch.ts';
 import { assertPrinted, readSteps } from './page.ts';
 
-const MOUNTS = `mkdir -p /mnt/{home,store} /var/lib/nbos/store
-  mount --bind /mnt/home /home; mount --bind /mnt/store /var/lib/nbos/store`;
-
 async function follow(first: Server, second: Server): Promise<void> {
   await first.connect(second);
-  await first.run(`${MOUNTS}; echo first >/etc/which
+  await first.run(`${SHARE_FILES}; echo first >/etc/which
     nbos install --python /opt/lab/bin/python --url https://gpu.example.org:8443`);
-  await second.run(`${MOUNTS}; echo second >/etc/which`);
   const [ann] = (await first.addPeople('ann')) as [Person];
   await first.cell(ann, 'import pathlib; x = bytes(5_000_000)');
+  await first.run('mkdir /srv/disk; echo rows >/srv/disk/table');
+  await first.run('echo KEY=1 >.env; ln -s /srv/disk disk', 'ann');
   assert.match((await first.try('nbos install --join h2')).output, 'a server of its own');
   assert.match((await second.try('nbos install --join h2')).output, 'needs an invitation');
 
   let printed = '';
   for (const step of readSteps('second-gpu-server.md')) {
-    if (step.kind !== 'command') throw new Error('expected only commands');
-    const line = step.line.slice('sudo '.length);
-    if (line.includes('--join')) {
-      printed = await second.run(line.replace('…', /NBOS_INVITATION=(\S+)/.exec(printed)![1]!));
-      await first.until('nbos hosts | grep "h2 *up"');
-    } else printed = await first.run(line);
+    if (step.kind !== 'command') continue;
+    if (step.line.includes('--join')) {
+      const line = step.line.replace('…', /NBOS_INVITATION=(\S+)/.exec(printed)![1]!);
+      assert.match(printed, line);
+      assert.match((await second.try(line)).output, /does not see .*\/home\/shared and .*store/);
+      printed = await second.run(`${SHARE_FILES}; echo second >/etc/which; ${line}`);
+      await first.until('nbos hosts | grep "gpu2 *up"');
+    } else printed = await first.run(step.line);
     assertPrinted(printed, step.shown);
   }
 
   const where = '# nbos: gpus=1\nprint(len(x), pathlib.Path("/etc/which").read_text())';
-  assert.match(await first.cell(ann, where), '5000000 first');
-  await first.run('nbos migrate a.ipynb --to h2; nbos quota ann --memory-mb 4000');
+  await first.run('nbos quota ann --memory-mb 4000; nbos hosts drain h1 --wait 5m');
   assert.match(await first.cell(ann, where), '5000000 second');
   assert.not.match(await second.run('nbos install'), 'writing');
 
-  await first.run('nbos hosts drain h2');
-  await first.until('nbos hosts | grep "h2 *drained"');
+  await first.run('nbos hosts enable h1; nbos hosts drain gpu2 --wait 5m');
   await second.run('nbos uninstall');
   await first.run('systemctl restart nbos; nbos install');
   assert.match(await first.cell(ann, where), '5000000 first', 'the first server starts alone');
+  assert.match(await first.ask(ann, 'GET /api/contents/ann/.env'), 'KEY=1');
+  assert.match(await first.ask(ann, 'GET /api/contents/ann/disk/table'), 'rows');
 }
 
 testWithPart(test, missingServer, 'as printed, and a notebook moves there and back', () => {
   const shape = { cards: 1, mounted: scratchFolder() };
-  return Server.use(shape, (first) => Server.use(shape, (second) => follow(first, second)));
+  return Server.use(shape, (first) =>
+    Server.use({ ...shape, name: 'gpu2' }, (second) => follow(first, second)),
+  );
 });
 
 test.run();

@@ -83,7 +83,10 @@ function hostsText(hosts: readonly HostOfCluster[]): string {
 /** Warnings about what users of this system can do to each other and to the machine. */
 function trusted(cluster: ClusterFile): string[] {
   const { docker, joins, workspace, sharedWorkspace, trustUsers } = cluster;
-  const isAlone = docker === undefined && joins === undefined && !cluster.grants?.accounts;
+  const isAlone =
+    docker === undefined &&
+    (!joins || cluster.invitePort !== undefined) &&
+    !cluster.grants?.accounts;
   const facts: [boolean, string][] = [
     [sharedWorkspace, `All users read and change all of ${workspace} (--shared-workspace)`],
     [

@@ -4,17 +4,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import { DEFAULT_IMAGE, engineAt } from '../../../live/agent/index.ts';
-import { succeeds } from '../../../live/async/succeeds.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { systemOn } from '../../../live/client/running.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult } from '../../arguments.ts';
 import { runChecks } from '../doctor-actions.ts';
-import { buildKernelImage } from '../image-actions.ts';
 import { dataFolder, readCluster } from '../options/cluster-file.ts';
 import { isOwnHost, readSite } from '../settings/site-file.ts';
 import { adjustMachine, makeShared, revertMachine } from './adjustments.ts';
+import { prepareDocker } from './docker.ts';
 import { provideJupyterLab } from './jupyterlab.ts';
 import {
   CHECKSUMS,
@@ -87,6 +85,8 @@ export async function install(given: Arguments): Promise<void> {
   const isSelfSigned =
     url !== undefined && tlsCert === SELF_SIGNED.tlsCert && (await selfSign(machine, url));
   const wasRunning = holds(['systemctl', 'is-active', NAME]);
+  if (machine.isDryRun && site.docker)
+    printNote(given, "would make the kernels' Docker image and network, if missing");
   if (machine.isDryRun) printNote(given, 'would run: nbos doctor');
   else {
     writeFileSync(CANDIDATE, text);
@@ -172,7 +172,7 @@ function wantedSite(machine: Machine, given: Arguments): SiteContent {
     throw new NbosError(
       'file-exists',
       `${SITE_FILE} describes a site of several machines, and nbos install sets up a single server`,
-      'Use the units nbos-gateway and nbos-agent: see docs/deploying.md.',
+      'Use the units nbos-gateway and nbos-agent: see docs/reference/setups.md.',
     );
   const before: SiteContent = JSON.parse(readFileSync(SITE_FILE, 'utf8'));
   const site = withHosts(withFlags(before, given), hosts);
@@ -198,19 +198,11 @@ function refuseLeavingData(before: SiteContent, site: SiteContent): void {
   );
 }
 
-/** Runs the doctor, after building the default image if that is needed. Stops at a problem. */
+/** Runs the doctor, after making the image and network of kernels. Stops at a problem. */
 async function check(given: Arguments, isInstalled: boolean): Promise<void> {
-  const {
-    docker,
-    image = DEFAULT_IMAGE,
-    port,
-    'trust-users': isTrusting,
-  } = readSite(CANDIDATE).gateway;
-  if (docker !== undefined && docker !== 'none' && image === DEFAULT_IMAGE) {
-    const inspected = engineAt(docker, process.env).docker.getImage(image).inspect();
-    if (!(await succeeds(inspected)))
-      await buildKernelImage({ engine: docker, quiet: given['quiet'] || given['json'] });
-  }
+  const { gateway } = readSite(CANDIDATE);
+  const { port, 'trust-users': isTrusting } = gateway;
+  await prepareDocker(gateway, given);
   printNote(given, 'running: nbos doctor');
   const findings = await runChecks(
     { config: CANDIDATE, ...(!isInstalled && { port }) },
@@ -261,5 +253,6 @@ function readyText(url: string | undefined, gpus: number): string {
 Everybody with a Unix account here gets a sign-in link from: nbos login
 Make a token for yourself as administrator, and a link for each person who only has a browser:
   sudo nbos token add ${process.env['SUDO_USER'] ?? 'NAME'} --admin
-  sudo nbos users add NAME`;
+  sudo nbos users add NAME
+To add another GPU server: sudo nbos invite`;
 }

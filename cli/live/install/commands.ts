@@ -16,10 +16,19 @@ export function addInstallCommands(program: Program): void {
       data: word('directory for saved variables, tokens and logs (default /var/lib/nbos)'),
       python: word('Python of kernels (default: the first with ipykernel, else a new environment)'),
       docker: flag('run kernels in containers; --no-docker ends that'),
-      image: word('with --docker: image of kernels (default: one without PyTorch, built here)'),
-      network: word('with --docker: Docker network of kernels (default none)'),
-      hosts: count('hosts', 2, 'on an installed server: let others join, up to this many in all'),
-      join: word('make this machine a host with this id, of the site that NBOS_INVITATION is from'),
+      image: word(
+        'with --docker: image of kernels (default: one without PyTorch; notebookos/torch:1 has it; both are built here)',
+      ),
+      network: word('with --docker: Docker network of kernels, or none (default nbos, made here)'),
+      hosts: count(
+        'hosts',
+        2,
+        'most hosts that the site may have (default: no limit, or 1 if it was installed before 0.6.0)',
+      ),
+      join: word(
+        "join the site whose invitation is on stdin or in NBOS_INVITATION; may name this host's id",
+        { requiresArg: false },
+      ),
       ...DRY_RUN,
     },
     async (given) => (await import('./actions.ts')).install(given),

@@ -2,6 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
+import { OWN_NETWORK } from '../../../live/grants/network.ts';
 import { type Arguments, switchOf, textOf } from '../../arguments.ts';
 import { describedTls, describedUrl } from '../options/system-options.ts';
 
@@ -18,6 +19,7 @@ export const DATA = '/var/lib/nbos';
 export const ENVIRONMENT = '/opt/nbos/python';
 /** The line of the unit that lets the agent give each user a cgroup. */
 export const DELEGATED = 'Environment=NBOS_CGROUPS=delegated';
+export const HOSTS_ADDRESS = '0.0.0.0:7400';
 const PORT = 8443;
 const HTTPS_PORT = 443;
 
@@ -26,8 +28,6 @@ export interface SiteContent {
   workspace?: string;
   accounts?: object;
   python?: string;
-  store?: string;
-  agents?: object;
   docker?: boolean | object;
   gateway?: Record<string, unknown>;
 }
@@ -38,7 +38,7 @@ export function newSite(): SiteContent {
   return {
     workspace: '/home',
     accounts: { localLogin: true },
-    gateway: { ...gateway, hosts: 1, gpuDevice: ['nvidia'] },
+    gateway: { ...gateway, listenAfterInvite: HOSTS_ADDRESS, gpuDevice: ['nvidia'] },
   };
 }
 
@@ -73,7 +73,11 @@ export function withFlags(before: SiteContent, given: Arguments): SiteContent {
   if (python)
     throw new NbosError('usage', '--python has no effect with Docker: the image has its own');
   delete site.python;
-  const docker = { ...Object(before.docker), ...(image && { image }), ...(network && { network }) };
+  const docker = {
+    ...Object(before.docker || { network: OWN_NETWORK }),
+    ...(image && { image }),
+    ...(network && { network }),
+  };
   return { ...site, docker: Object.keys(docker).length === 0 || docker };
 }
 

@@ -1,19 +1,27 @@
 import { existsSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
+import { readInvitation } from '../../../live/keys/invitation.ts';
 import { type Arguments, printNote, printResult, textOf } from '../../arguments.ts';
 import { runChecks } from '../doctor-actions.ts';
-import { readCluster } from '../options/cluster-file.ts';
+import { readSecret } from '../read-secret.ts';
 import { hostSettings } from '../settings/site-file.ts';
-import { joinedArguments } from '../site/joined.ts';
+import { joinedArguments, storedArguments } from '../site/joined.ts';
 import { adjustMachine } from './adjustments.ts';
-import { DATA, installedHostData, NAME, type SiteContent, UNIT_FILE, unitText } from './layout.ts';
+import { prepareDocker } from './docker.ts';
+import {
+  HOSTS_ADDRESS,
+  installedHostData,
+  NAME,
+  type SiteContent,
+  UNIT_FILE,
+  unitText,
+} from './layout.ts';
 import type { Machine } from './machine.ts';
 
-/** `nbos install --hosts` opens an installed server to further machines, and `--join` adds one. */
+/** `nbos install --join` adds a machine to a site, and `--hosts` limits their number. */
 
-const LISTEN = '0.0.0.0:7400';
 const HOST_DATA = '/var/lib/nbos-agent';
 const SITE_FLAGS = [
   'url',
@@ -27,24 +35,11 @@ const SITE_FLAGS = [
   'hosts',
 ];
 
-/** @throws NbosError usage */
+/** Applies --hosts. A server that was installed before 0.6.0 also gets its address for hosts. */
 export function withHosts(site: SiteContent, hosts: number | undefined): SiteContent {
   if (hosts === undefined) return site;
-  const data = String(site.gateway?.['data'] ?? DATA);
-  const own = readCluster(data)?.hosts[0];
-  if (own === undefined)
-    throw new NbosError(
-      'usage',
-      '--hosts needs a server that has run',
-      'First install without it.',
-    );
-  return {
-    store: `file:${join(data, 'store')}`,
-    // Without containers, it is the Unix accounts that keep users apart on each host.
-    ...(!site.docker && site.accounts && { agents: { trustNetwork: true } }),
-    ...site,
-    gateway: { listen: LISTEN, gpusPerHost: own.gpus, ...site.gateway, hosts },
-  };
+  const address = site.gateway?.['listen'] === undefined && { listenAfterInvite: HOSTS_ADDRESS };
+  return { ...site, gateway: { ...address, ...site.gateway, hosts } };
 }
 
 /** Sets this machine up as a host of another server. A repeated run needs no flags. */
@@ -75,22 +70,23 @@ export async function installHost(
 
 /** Fetches keys and settings, and checks this machine. Returns the directories that hosts share. */
 async function enrol(given: Arguments, data: string): Promise<string[]> {
-  const joined = await joinedArguments({ data, host: textOf(given, 'join') });
+  const invitation = await givenInvitation(given, data);
+  if (invitation !== '') refuseUnmounted(readInvitation(invitation).sharedPaths ?? []);
+  const joined = await joinedArguments(
+    { data, host: textOf(given, 'join') || undefined },
+    invitation,
+  );
   if (joined === undefined)
     throw new NbosError(
       'usage',
       '--join needs an invitation',
-      'Run sudo nbos invite on the first server, and here: sudo NBOS_INVITATION=… nbos install --join ID',
+      'Run sudo nbos invite on the first server, and here the command that it prints.',
     );
-  const { workspace = '/', store = '' } = hostSettings(joined);
+  const settings = hostSettings(joined);
+  const { workspace = '/', store = '' } = settings;
   const shared = [workspace, ...(store.startsWith('file:') ? [store.slice('file:'.length)] : [])];
-  const missing = shared.find((path) => !existsSync(path));
-  if (missing !== undefined)
-    throw new NbosError(
-      'file-not-found',
-      `${missing} is missing`,
-      'Mount it from the first server.',
-    );
+  refuseUnmounted(shared);
+  await prepareDocker(settings, given);
   printNote(given, 'running: nbos doctor');
   const findings = await runChecks({ data }, (each) =>
     printNote(given, findingText(each).trimEnd()),
@@ -100,5 +96,25 @@ async function enrol(given: Arguments, data: string): Promise<string[]> {
     'change-refused',
     'the service was not set up',
     "Follow the doctor's advice, and run this command again.",
+  );
+}
+
+/** The invitation, or ''. It comes through a pipe, because sudo logs arguments and variables. */
+async function givenInvitation(given: Arguments, data: string): Promise<string> {
+  if (process.env['NBOS_INVITATION']) return process.env['NBOS_INVITATION'];
+  // A repeated run needs no invitation, and must not wait for the end of a script's input.
+  const isRepeated = given['join'] !== '' && storedArguments({ data }) !== undefined;
+  if (isRepeated || process.stdin.isTTY) return '';
+  return (await readSecret('Invitation')).trim().replace(/^NBOS_INVITATION=/, '');
+}
+
+/** @throws NbosError file-not-found */
+function refuseUnmounted(paths: readonly string[]): void {
+  const missing = paths.filter((path) => !existsSync(path));
+  if (missing.length === 0) return;
+  throw new NbosError(
+    'file-not-found',
+    `this machine does not see the first server's ${missing.join(' and ')}`,
+    "Mount that server's workspace and store at the same paths, and run this command again. docs/tutorials/second-gpu-server.md shows how.",
   );
 }

@@ -72,6 +72,11 @@ const CLUSTER = z.object({
   joins: z
     .object({ host: z.string().min(1), most: z.int().min(1), gpusPerHost: z.int().min(0) })
     .exactOptional(),
+  /**
+   * The port of `listenAfterInvite`. If set, the first host is the gateway's own machine, and
+   * `linkPort` is that host's port on the loopback.
+   */
+  invitePort: z.int().min(1).max(65_535).exactOptional(),
   hosts: z.array(HOST),
   /** the release whose defaults the site follows; absent in files from before 0.6.0 */
   defaults: z.string().exactOptional(),

@@ -59,12 +59,12 @@ export async function describedCluster(given: Settings, data: string): Promise<C
   const before = readCluster(data);
   const link = await describedLink(given, before);
   const { joins } = link;
-  const hosts = joins === undefined ? await describedHosts(given, before) : (before?.hosts ?? []);
+  const hosts = await hostsOf(given, before, link);
   const docker = describedDocker(given, before?.docker);
   const most = Math.max(joins?.most ?? 1, hosts.length);
   const { rentsForStandbys } = siteDefaults(releaseInForce(given.defaults, before)).limits;
   const elastic = describedElastic(given, before?.elastic, most, rentsForStandbys === 0);
-  const second = describedSecond(given, before?.second, joins !== undefined);
+  const second = describedSecond(given, before?.second, joins !== undefined && !link.invitePort);
   const options = describedOptions(given);
   const grants = describedGrants(given, before?.grants);
   const checked: Settings = {
@@ -84,6 +84,9 @@ export async function describedCluster(given: Settings, data: string): Promise<C
   };
   const inForce = withDefaults(choices, before, { ...link, hosts, elastic });
   consistentLimits(inForce.limits);
+  // Under older defaults, a `gpusPerHost` of 0 would switch off the GPUs of the gateway's own host.
+  if (joins && link.invitePort && given['gpus-per-host'] === undefined)
+    joins.gpusPerHost = inForce.limits['usesAllGpus'] === 1 ? 0 : hosts[0]!.gpus;
   return {
     ...top,
     v: 1,
@@ -111,19 +114,37 @@ function describedTakeGpus({ 'take-gpus': given }: Settings): ClusterFile['takeG
   );
 }
 
-/** Where the gateway listens for agents. --listen opens the system to other machines. */
-async function describedLink(
+type Link = Pick<ClusterFile, 'joins' | 'linkPort' | 'invitePort'>;
+
+/** The hosts on the gateway's machine as they are now, and then those that have joined. */
+async function hostsOf(
   given: Settings,
   before: ClusterFile | undefined,
-): Promise<Pick<ClusterFile, 'joins' | 'linkPort'>> {
+  link: Link,
+): Promise<ClusterFile['hosts']> {
+  if (link.joins === undefined) return describedHosts(given, before);
+  const known = before?.hosts ?? [];
+  if (link.invitePort === undefined) return known;
+  // Here `hosts` and `gpus-per-host` are limits for the whole site.
+  const own = { ...given, hosts: 1, ...(given['gpu-device'] && { 'gpus-per-host': undefined }) };
+  const first = await describedHosts(own, before && { ...before, hosts: known.slice(0, 1) });
+  return [...first, ...known.slice(1)];
+}
+
+/** Where the gateway listens for agents. --listen opens the system to other machines. */
+async function describedLink(given: Settings, before: ClusterFile | undefined): Promise<Link> {
   const listen = given.listen;
   const at = listen === undefined ? undefined : addressOf('listen', listen);
-  const host = at?.host ?? before?.joins?.host;
-  const linkPort = at?.port ?? before?.linkPort ?? (await freePort());
+  const deferred = given['listen-after-invite'];
+  const later = deferred === undefined ? undefined : addressOf('listen-after-invite', deferred);
+  const host = (at ?? later ?? before?.joins)?.host;
+  const invitePort = at ? undefined : (later?.port ?? before?.invitePort);
+  const lastPort = before?.linkPort === invitePort ? undefined : before?.linkPort;
+  const linkPort = at?.port ?? lastPort ?? (await freePort());
   if (host === undefined) return { linkPort };
   const most = given.hosts ?? usualMostHosts(given, before);
   const gpusPerHost = given['gpus-per-host'] ?? before?.joins?.gpusPerHost ?? 0;
-  return { linkPort, joins: { host, most, gpusPerHost } };
+  return { linkPort, ...(invitePort && { invitePort }), joins: { host, most, gpusPerHost } };
 }
 
 function usualMostHosts(given: Settings, before: ClusterFile | undefined): number {

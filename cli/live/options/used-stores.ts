@@ -17,8 +17,9 @@ export function usedStores(data: string, { hosts, hostStores = {}, store }: Clus
  * A note that lists the joined hosts which have not reported their state store, and are therefore
  * assumed to use the gateway's --store. Returns '' if there are no such hosts.
  */
-export function assumedStores({ joins, hosts, hostStores = {} }: ClusterFile): string {
-  const silent = hosts.filter(({ id }) => !Object.hasOwn(hostStores, id)).map(({ id }) => id);
+export function assumedStores({ joins, invitePort, hosts, hostStores = {} }: ClusterFile): string {
+  const joined = invitePort === undefined ? hosts : hosts.slice(1);
+  const silent = joined.filter(({ id }) => !Object.hasOwn(hostStores, id)).map(({ id }) => id);
   if (joins === undefined || silent.length === 0) return '';
   return `the gateway's own --store is assumed for hosts that have not reported theirs: ${silent.join(', ')}`;
 }

@@ -9,6 +9,7 @@ import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
 import { ownFolders } from '../options/own-folders.ts';
 import { leavesRoot } from './leave-root.ts';
+import { hasLocalProcesses } from './own-hosts.ts';
 
 /**
  * With Unix accounts enabled: looks up the gateway's account, and starts the helper processes that
@@ -16,7 +17,7 @@ import { leavesRoot } from './leave-root.ts';
  * @throws NbosError account-refused
  */
 export async function unixOf(data: string, cluster: ClusterFile): Promise<GrantOptions['unix']> {
-  const { workspace, docker, joins, store, sharedWorkspace: isShared, limits } = cluster;
+  const { workspace, store, sharedWorkspace: isShared, limits } = cluster;
   const accounts = cluster.grants?.accounts;
   if (accounts === undefined) return undefined;
   if (!leavesRoot(cluster))
@@ -28,7 +29,7 @@ export async function unixOf(data: string, cluster: ClusterFile): Promise<GrantO
   const own = await gatewayAccount(accounts, SYSTEM_DIRECTORY);
   const settings = {
     ...{ workspace, isShared, own, minUid: accounts.minUid },
-    isContained: docker !== undefined || joins !== undefined,
+    isContained: !hasLocalProcesses(cluster),
     hidden: ownFolders(data, store),
   };
   return { own, processes: await AccountProcesses.start(settings, { ...HTTP_LIMITS, ...limits }) };

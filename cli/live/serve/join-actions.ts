@@ -7,8 +7,9 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import {
   type Agent,
-  DEFAULT_IMAGE,
+  engineAt,
   type GpuAccess,
+  provideOwnNetwork,
   type Reach,
   type RuntimeFactory,
   recallHost,
@@ -16,6 +17,7 @@ import {
   startAgent,
   withoutFailed,
 } from '../../../live/agent/index.ts';
+import { OWN_NETWORK } from '../../../live/grants/network.ts';
 import { type HostKeys, readHostKeys } from '../../../live/keys/host-keys.ts';
 import { consistentLimits } from '../../../live/options.ts';
 import { sharedUrl } from '../../../live/stores/open-store.ts';
@@ -91,12 +93,13 @@ export async function joinSystem(
   const log = openLog(data, id, limits);
   const place = { id, data, keys, gateways, reach, workspace, hostLimits, log };
   const gpus = await gpusOf(describedGpus(given), docker, log, limits, resolve(data, 'hosts', id));
+  if (isInvited && docker?.network === OWN_NETWORK)
+    await provideOwnNetwork(engineAt(docker.engine, process.env));
   const runtimes = await runtimesOf(given, place, gpus.gpuAccess).catch(async (error) => {
-    // Build the default image here, so that an invited host joins with a single command.
-    const lacksImage = error.code === 'image-missing' && docker?.image === DEFAULT_IMAGE;
-    if (!isInvited || !lacksImage) throw error;
-    const { buildKernelImage } = await import('../image-actions.ts');
-    await buildKernelImage({ engine: docker.engine, quiet: output['quiet'] });
+    // Build the image here, so that an invited host joins with a single command.
+    if (!isInvited || error.code !== 'image-missing' || docker === undefined) throw error;
+    const { provideImage } = await import('../image-actions.ts');
+    if (!(await provideImage(docker, output))) throw error;
     return runtimesOf(given, place, gpus.gpuAccess);
   });
   const wait = new Acceptance(output, join, keysFile);

@@ -15,6 +15,7 @@ const PASSABLE = 0o711;
 interface Described {
   docker?: DockerSettings | undefined;
   joins?: unknown;
+  invitePort?: number;
   grants?: GrantSettings | undefined;
 }
 
@@ -22,8 +23,13 @@ interface Described {
  * Whether the gateway must drop root. If kernels are plain root processes, dropping it gains
  * nothing: any token already grants root access.
  */
-export function leavesRoot({ docker, joins, grants }: Described): boolean {
-  return process.getuid?.() === 0 && holdsFolders && Boolean(docker ?? joins ?? grants?.accounts);
+export function leavesRoot({ docker, joins, invitePort, grants }: Described): boolean {
+  const hasOnlyRemoteHosts = joins !== undefined && invitePort === undefined;
+  return (
+    process.getuid?.() === 0 &&
+    holdsFolders &&
+    Boolean(docker || hasOnlyRemoteHosts || grants?.accounts)
+  );
 }
 
 /** The paths through which the gateway accesses its folders. */

@@ -26,7 +26,10 @@ export async function ownGpuSettings(
   try {
     const { kind, leftOut = [] } = await findGpus({ devices, count: undefined });
     for (const gpu of leftOut) warn(`${leftOutText(gpu)}; it is left out`);
-    return kind === 'nvidia' ? { hosts: 1, 'gpu-device': devices } : {};
+    if (kind !== 'nvidia') return {};
+    // On a site that can grow, `hosts` would be a limit.
+    if (given['listen-after-invite']) return given['gpu-device'] ? {} : { 'gpu-device': devices };
+    return { hosts: 1, 'gpu-device': devices };
   } catch (error) {
     if (!(error instanceof NbosError) || given['gpu-device'] !== undefined) throw error;
     warn(`this machine's GPUs cannot be used: ${error.message}`);

@@ -1,19 +1,89 @@
-import { unbracketed } from '../../../live/wire/addresses.ts';
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { bracketed, endpointOf, parseAddress, unbracketed } from '../../../live/wire/addresses.ts';
+import type { DeferredEndpoint } from '../../../live/wire/link-server.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
-import { readSite } from '../settings/site-file.ts';
+import { readSite, type Site } from '../settings/site-file.ts';
 import type { AgentPlace } from './run-agent.ts';
 
 /** The hosts that `nbos up` runs: all hosts, or only the first if other machines may join. */
-export function ownHosts({
-  hosts,
-  joins,
-  site,
-  access,
-}: ClusterFile): Pick<AgentPlace, 'host' | 'joinable'>[] {
+export function ownHosts(
+  data: string,
+  cluster: ClusterFile,
+): Pick<AgentPlace, 'host' | 'joinable'>[] {
+  const { hosts, joins, site, access, invitePort } = cluster;
   if (joins === undefined || site === undefined) return hosts.map((host) => ({ host }));
   const advertise = access?.url ? unbracketed(new URL(access.url).hostname) : joins.host;
+  const settings = readSite(site.path);
+  if (invitePort !== undefined) {
+    const advertisePort = parseAddress(settings.hosts.listen ?? '')?.port || peerPort(invitePort);
+    const reach = {
+      listen: '127.0.0.1',
+      port: 0,
+      advertise: parseAddress(settings.hosts.join?.[0] ?? '')?.host ?? advertise,
+      advertisePort,
+      deferred: afterInvitation(data, cluster, advertisePort),
+    };
+    return [{ host: hosts[0]!, joinable: { reach } }];
+  }
   const reach = { listen: joins.host, port: 0, advertise, advertisePort: 0 };
-  // A gateway that other machines join does not detect GPUs, so its stored list may be out of date.
-  const devices = readSite(site.path).gateway['gpu-device'] ?? [];
-  return [{ host: hosts[0]!, joinable: { reach, devices } }];
+  // A gateway with `listen` does not detect GPUs, so its stored list may be out of date.
+  return [{ host: hosts[0]!, joinable: { reach, devices: settings.gateway['gpu-device'] ?? [] } }];
+}
+
+/** The port on which the hosts of a site with `listenAfterInvite` reach each other by default. */
+export function peerPort(invitePort: number): number {
+  return invitePort + 1;
+}
+
+/** An endpoint that opens once the site has an invitation, or the key of another machine. */
+export function afterInvitation(
+  data: string,
+  { joins, hosts }: ClusterFile,
+  port: number,
+): DeferredEndpoint {
+  const namesIn = (name: string): string[] => {
+    const folder = join(data, 'keys', name);
+    // Files that are still being written have a dot in their names.
+    return existsSync(folder) ? readdirSync(folder).filter((each) => !each.includes('.')) : [];
+  };
+  return {
+    endpoint: endpointOf({ host: joins!.host, port }),
+    isDue: () =>
+      namesIn('invitations').length > 0 || namesIn('allowed').some((id) => id !== hosts[0]?.id),
+  };
+}
+
+/** Whether the gateway's own machine runs kernels as plain processes, which reach its files. */
+export function hasLocalProcesses({
+  docker,
+  joins,
+  invitePort,
+  hosts,
+  site,
+  grants,
+}: ClusterFile): boolean {
+  if (docker !== undefined) return false;
+  if (joins === undefined || invitePort !== undefined) return true;
+  // An installed server that was opened to other machines with `listen`.
+  return Boolean(grants?.accounts && hosts[0]?.devices && site?.said.includes('gpu-device'));
+}
+
+/** The site file for hosts that join, with what they must share with the gateway's own host. */
+export function siteForHosts(
+  data: string,
+  cluster: ClusterFile,
+  { portable, gateway }: Site,
+): Site['portable'] {
+  const { joins, invitePort, store, docker, grants } = cluster;
+  if (gateway['listen-after-invite'] === undefined) return portable;
+  const agents = {
+    ...(invitePort && {
+      listen: `${bracketed(joins!.host.includes(':') ? '::' : '0.0.0.0')}:${peerPort(invitePort)}`,
+    }),
+    // Without containers, the Unix accounts keep users apart on each host.
+    ...(docker === undefined && grants?.accounts && { trustNetwork: true }),
+    ...Object(portable['agents']),
+  };
+  return { store: store || `file:${join(data, 'store')}`, ...portable, agents };
 }

@@ -35,7 +35,7 @@ export interface AgentPlace {
   host: ClusterFile['hosts'][number];
   log: Logger;
   /** on a site that other machines join: this host's address for them, and its `gpuDevice` */
-  joinable?: { reach: Reach; devices: readonly string[] } | undefined;
+  joinable?: { reach: Reach; devices?: readonly string[] } | undefined;
   /** in-memory transport to a gateway and other agents that run in this same process */
   nearby?: Nearby | undefined;
   /** creates the kernels' processes or containers; by default, chosen from `cluster.docker` */
@@ -58,7 +58,7 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
     port: cluster.linkPort,
   });
   const gateway = { endpoint, key: await publicKeyOf(keysFolder, 'gateway') };
-  const { devices = [], gpus: count } = joinable ? { ...joinable, gpus: undefined } : host;
+  const { devices = [], gpus: count } = joinable?.devices ? { ...joinable, gpus: undefined } : host;
   const folder = join(data, 'hosts', host.id);
   const gpus = await gpusOf({ devices, count }, cluster.docker, log, cluster.limits, folder);
   return startAgent({

@@ -30,6 +30,7 @@ import {
 import { offerLogin } from '../../../live/grants/login-proof.ts';
 import { installGatewayKeys } from '../../../live/keys/gateway-keys.ts';
 import { type GivenLimits, limitsOfHosts } from '../../../live/options.ts';
+import { sealKeyOf } from '../../../live/stores/seal.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
@@ -70,6 +71,7 @@ import { unixOf } from './gateway-account.ts';
 import { labelLeadingPod } from './leading-pod.ts';
 import { leaveRoot, leavesRoot, type Reached } from './leave-root.ts';
 import { openLog } from './log.ts';
+import { afterInvitation, hasLocalProcesses, siteForHosts } from './own-hosts.ts';
 
 type Specs = KernelSpecs & Pick<InstalledSpecs, 'problems'>;
 
@@ -119,10 +121,10 @@ export async function runGateway(
     const log = openLog(data, 'gateway', described.limits);
     for (const fields of damaged) log.warn(fields, 'measured GPU costs are ignored');
     if (Object.keys(costs).length > 0) log.info(costs, 'defaults measured by `nbos doctor --gpu`');
-    const { joins } = described;
+    const { joins, invitePort } = described;
     const [token, announce] = [givenToken(process.env), holdRunning()];
     let isWritten = false;
-    const hasProcesses = described.docker === undefined && joins === undefined;
+    const hasProcesses = described.docker === undefined && (!joins || invitePort !== undefined);
     checkGrants(grants, hasProcesses, log, described.workspace);
     const specs = await kernelspecs(described, find, log);
     warnOfWorkspace(described, log);
@@ -130,7 +132,10 @@ export async function runGateway(
     const { sendsOptionsToHosts } = defaultsOfSite(described);
     const flagOptions = sendsOptionsToHosts && parseSettings(given.set ?? [], ALL_OPTIONS);
     const site =
-      joins && kept.site && siteNow && (() => ({ ...siteNow().portable, ...flagOptions }));
+      joins &&
+      kept.site &&
+      siteNow &&
+      (() => ({ ...siteForHosts(data, described, siteNow()), ...flagOptions }));
     let reloaded: GivenLimits = {};
     const refused = new Map<string, string>();
     const settings = (): EffectiveSettings =>
@@ -155,11 +160,17 @@ export async function runGateway(
     const watcher = unix && startCertificateWatcher(given);
     if (leavesRoot(described) && described.second === undefined) await reservePort(http);
     const { write, reached } = await staying(data, described, log, unix?.own);
+    // Joining hosts get the store's key from the gateway, which could not read a file that its own
+    // host had created as root.
+    if (invitePort) await sealKeyOf(join(reached.data, 'keys'));
     const gateway = await KeptGateway.start({
       data: reached.data,
       http,
       linkPort: described.linkPort,
-      ...(joins === undefined ? {} : { linkHost: joins.host, mostHosts: joins.most }),
+      ...(joins && { mostHosts: joins.most }),
+      ...(invitePort
+        ? { deferredLink: afterInvitation(reached.data, described, invitePort) }
+        : joins && { linkHost: joins.host }),
       // Remember joined hosts, so that the gateway waits for them after a restart.
       onJoined: (id, store) => {
         const before = cluster;
@@ -215,7 +226,8 @@ export async function runGateway(
       if (now.tls === undefined) warnOfSettings();
     };
     followFiles(given, log, reload, refused, undefined, watcher);
-    const joinsAt = joins === undefined ? '' : endpointOf({ ...joins, port: gateway.linkPort });
+    const joinsAt =
+      joins === undefined ? '' : endpointOf({ ...joins, port: invitePort ?? gateway.linkPort });
     return {
       ...{ ...system, cluster, log },
       text: connectText({ ...system, cluster, replicas: config.replicas, joins: joinsAt }),
@@ -316,10 +328,10 @@ async function tellUnwritable(workspace: string, reached: string, log: Logger): 
 }
 
 function workspaceOf(cluster: ClusterFile, data: string, reached: Reached): WorkspaceSettings {
-  const { workspace: folder, docker, joins, store, sharedWorkspace: isShared } = cluster;
+  const { workspace: folder, store, sharedWorkspace: isShared } = cluster;
   return {
     ...{ folder, reached: reached.workspace, isShared },
-    isContained: docker !== undefined || joins !== undefined,
+    isContained: !hasLocalProcesses(cluster),
     hidden: [reached.data, ...ownFolders(data, store)],
   };
 }
@@ -410,11 +422,11 @@ function rewrite(write: () => void, log: Logger): void {
  * path may be '' if kernels run in containers or on other machines.
  */
 async function specsOf(
-  { docker, joins, python: wanted, workspace, grants }: ClusterFile,
+  { docker, joins, invitePort, python: wanted, workspace, grants }: ClusterFile,
   data: string,
 ): Promise<{ find: () => Promise<InstalledSpecs>; python: string }> {
   // Do not search this machine for Python if kernels use that of an image or of remote hosts.
-  if (docker !== undefined || (joins !== undefined && wanted === ''))
+  if (docker !== undefined || (joins !== undefined && !invitePort && wanted === ''))
     return { find: () => Promise.resolve(plainSpecs(data)), python: wanted };
   // Root must not run a Python that a user has put in the workspace.
   const cwd = grants?.accounts === undefined ? workspace : '/';

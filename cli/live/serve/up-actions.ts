@@ -57,6 +57,12 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
       `${start.config} has gateway.listen: its hosts are other machines`,
       'Start it with nbos gateway.',
     );
+  if (start['listen-after-invite'] !== undefined && isSet(typed, 'split'))
+    throw new NbosError(
+      'usage',
+      `--split: ${start.config} has gateway.listenAfterInvite`,
+      'Leave --split out.',
+    );
   const warn = (text: string): void => printNote(typed, `warning: ${text}`);
   const lendsOwn = isNew && !isSet(typed, 'split');
   // A gateway that other machines join ignores the site file's Python, but the local host needs it.
@@ -71,7 +77,7 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
   const ready: TellReady = async ({ url, token }, text) => {
     const hosts = await untilHostsUp(
       new AdminClient({ url, token }),
-      ownHosts(knownCluster(data)).map(({ host }) => host.id),
+      ownHosts(data, knownCluster(data)).map(({ host }) => host.id),
     );
     const off = await featuresOff(hosts, knownCluster(data), data);
     isReady = true;
@@ -183,7 +189,7 @@ async function agentsHere(data: string, cluster: ClusterFile, nearby?: Nearby): 
   const { runAgent } = await import('./run-agent.ts');
   const log = openLog(data, 'hosts', cluster.limits);
   return Promise.all(
-    ownHosts(cluster).map(({ host, joinable }) =>
+    ownHosts(data, cluster).map(({ host, joinable }) =>
       runAgent({ data, cluster, host, joinable, log: log.child({ host: host.id }), nearby }),
     ),
   );

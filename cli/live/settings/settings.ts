@@ -260,6 +260,10 @@ export const GATEWAY = {
  */
 export const CLUSTER = {
   listen: setting('text', 'ADDRESS:PORT on which hosts of other machines join'),
+  'listen-after-invite': setting(
+    'text',
+    'in place of --listen, where the gateway is a host too: ADDRESS:PORT that opens with the first invitation',
+  ),
   keys: setting('path', 'gateway.keys, if nbos keys made it in another data directory'),
   'provision-command': setting(
     'pathOrNone',

@@ -93,7 +93,8 @@ function containersOf({ docker }: Content): Settings {
 }
 
 /** Derives the hosts' default --join address from the gateway's settings, if possible. */
-function linkTo({ listen = '', url }: Settings): Pick<Settings, 'join'> {
+function linkTo(gateway: Settings): Pick<Settings, 'join'> {
+  const { listen = gateway['listen-after-invite'] ?? '', url } = gateway;
   const address = parseAddress(listen);
   if (address === undefined) return {};
   if (!isWildcard(address.host)) return { join: [`${bracketed(address.host)}:${address.port}`] };

@@ -121,11 +121,14 @@ function settingRows({ start, data, cluster, site }: InForce, warn: Warn): Effec
 }
 
 /** Derives the values of `hosts`, `gpus-per-host` and `listen` from the content of cluster.json. */
-function hostLayout({ joins, hosts, linkPort }: ClusterFile): Settings {
+function hostLayout({ joins, hosts, linkPort, invitePort }: ClusterFile): Settings {
   return {
     hosts: joins?.most ?? hosts.length,
     'gpus-per-host': joins?.gpusPerHost ?? Math.max(...hosts.map(({ gpus }) => gpus)),
-    ...(joins && { listen: `${bracketed(joins.host)}:${linkPort}` }),
+    ...(joins && {
+      [invitePort ? 'listen-after-invite' : 'listen']:
+        `${bracketed(joins.host)}:${invitePort ?? linkPort}`,
+    }),
   };
 }
 

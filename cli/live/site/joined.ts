@@ -45,10 +45,12 @@ const PATHS = ['config', 'workspace'];
  * and falls back to the stored copy if that fails.
  * @throws NbosError usage, gateway-unreachable, token-invalid, change-refused
  */
-export async function joinedArguments(given: Arguments): Promise<Arguments | undefined> {
-  const text = process.env['NBOS_INVITATION'] || undefined;
+export async function joinedArguments(
+  given: Arguments,
+  text = process.env['NBOS_INVITATION'],
+): Promise<Arguments | undefined> {
   delete process.env['NBOS_INVITATION'];
-  const invitation = text === undefined ? undefined : readInvitation(text);
+  const invitation = text ? readInvitation(text) : undefined;
   const folder = folderOf(given);
   const before = invitation === undefined ? joinedBefore(given) : readJoined(folder);
   if (invitation === undefined && before === undefined) return undefined;

@@ -111,6 +111,10 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     NetworkMode: network,
     // Without a network, Docker does not make the container's name resolve, and torchrun hangs.
     ...(network === 'none' && { ExtraHosts: [`${hostnameOf(request)}:127.0.0.1`] }),
+    // NFS servers trust the uid in a request from a low port, and Docker lets anybody bind those.
+    ...(!/^(none$|host$|container:)/.test(network) && {
+      Sysctls: { 'net.ipv4.ip_unprivileged_port_start': '1024' },
+    }),
     ...(settings.groups && { GroupAdd: settings.groups.map(String) }),
     Mounts: mounts as NonNullable<HostConfig['Mounts']>,
     // Mount the home directory with `exec`: libraries compile code at run time and load it there.

@@ -10,7 +10,7 @@ import type { LogEntry } from '../../log/entries.ts';
 import { encodeLargeEntries, parseLargeEntry } from '../../log/entry-codec.ts';
 import type { Head } from '../../wire/codec.ts';
 import { LinkClient } from '../../wire/link-client.ts';
-import { type LinkCounts, LinkServer } from '../../wire/link-server.ts';
+import { type DeferredEndpoint, type LinkCounts, LinkServer } from '../../wire/link-server.ts';
 import {
   type DescribeRequest,
   type HostAddress,
@@ -30,6 +30,7 @@ export interface PeerOptions {
   host: string;
   /** tcp endpoint to listen on */
   endpoint: string;
+  deferred?: DeferredEndpoint | undefined;
   keys: KeyPair;
   allowed: Gatekeeper;
   log: Logger;
@@ -105,6 +106,7 @@ export class PeerLinks implements Peers {
     let links: PeerLinks | undefined;
     const server = await LinkServer.listen({
       endpoint: options.endpoint,
+      deferred: options.deferred,
       keys: options.keys,
       allowed: options.allowed,
       words: peerWords,

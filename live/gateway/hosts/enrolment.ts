@@ -28,7 +28,7 @@ export interface EnrolmentOptions {
 }
 
 const INVITE = "Run nbos invite on the gateway's machine.";
-const ANOTHER_ID = 'Choose another id with --host';
+const ANOTHER_ID = 'Choose another id with --host (for nbos install: --join ID)';
 
 /** Enrols invited hosts: adds their keys to the allow list, and returns their configuration. */
 export class Enrolment {

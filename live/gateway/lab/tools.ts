@@ -14,6 +14,8 @@ const START_MS = 120_000;
 const RUN_MS = 480_000;
 const MAX_WAITING = 8;
 const MAX_ERROR_CHARS = 2_000;
+/** The Python that has nbconvert and nbgitpuller in the images of `nbos image build`. */
+const IMAGE_PYTHON = '/opt/nbos/tools/bin/python';
 /** With this exit code, the tool's stdout is a message for its user. */
 const EXPLAINED = 3;
 /** Causes of waiting that will not clear soon, so the browser's request fails at once. */
@@ -55,7 +57,7 @@ export class Tools {
     name: 'nbconvert' | 'nbgitpuller',
     given: object,
   ): Promise<Buffer> {
-    const command = [name, JSON.stringify(given), ...this.#lab.pythons];
+    const command = [name, JSON.stringify(given), ...this.#lab.pythons, IMAGE_PYTHON];
     const request = JOB_REQUEST.parse({ command, gpus: 0, timeMs: RUN_MS });
     const job = await this.#jobs.submit({ ...request, isTool: true }, context.get('user'));
     const isStuck = (): boolean => LASTING.some((cause) => cause === job.status().cause);

@@ -117,25 +117,8 @@ export class TestEngine {
     }
   }
 
-  /**
-   * Gives the engine the image of kernels before its first start. An engine never writes into the
-   * layers of an image, so that those are shared with the others as links where they can be.
-   */
   takeImage(): void {
-    const [from, to] = [join(READY, 'data'), join(this.#home, 'data')];
-    mkdirSync(to, { recursive: true });
-    const linked = spawnSync('cp', ['-al', join(from, 'overlay2'), to]);
-    for (const part of readdirSync(from))
-      if (part !== 'overlay2' || linked.status !== 0)
-        execFileSync('cp', ['-a', join(from, part), to]);
-    // Containers do not inherit the runner's PYTHONPATH. This removes only this engine's links.
-    if (isDebuggerHidden())
-      for (const layer of readdirSync(join(to, 'overlay2'), { withFileTypes: true }))
-        if (layer.isDirectory())
-          rmSync(join(to, 'overlay2', layer.name, 'diff', DEBUGPY), {
-            recursive: true,
-            force: true,
-          });
+    copyImage(join(this.#home, 'data'));
   }
 
   /** Nothing reaches the machine any more, and it reaches nobody. */
@@ -235,4 +218,25 @@ function freeNetwork(): string {
 
 function tail(file: string): string {
   return spawnSync('tail', ['-n', '5', file], { encoding: 'utf8' }).stdout;
+}
+
+/**
+ * Puts the image of kernels into the data root of an engine that has not started yet. An engine
+ * never writes into the layers of an image, so these are hard links where they can be.
+ */
+export function copyImage(to: string): void {
+  const from = join(READY, 'data');
+  mkdirSync(to, { recursive: true });
+  const linked = spawnSync('cp', ['-al', join(from, 'overlay2'), to]);
+  for (const part of readdirSync(from))
+    if (part !== 'overlay2' || linked.status !== 0)
+      execFileSync('cp', ['-a', join(from, part), to]);
+  // Containers do not inherit the runner's PYTHONPATH. This removes only this engine's links.
+  if (isDebuggerHidden())
+    for (const layer of readdirSync(join(to, 'overlay2'), { withFileTypes: true }))
+      if (layer.isDirectory())
+        rmSync(join(to, 'overlay2', layer.name, 'diff', DEBUGPY), {
+          recursive: true,
+          force: true,
+        });
 }

@@ -16,8 +16,10 @@ import * as assert from 'uvu/assert';
 import { shellWord } from '../../../core/config/shell-word.ts';
 import { buildDriver, CUDA, type MachineShape, missingMachine } from '../../gpu/pretend-machine.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
+import { copyImage } from '../container/engines.ts';
 import { type Ended, runProgram } from '../stacks/python.ts';
 
+const HOOK = 'nvidia-container-runtime-hook';
 const LIMIT_MS = 800_000;
 const PATH = '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 /** Where systemd keeps track of processes, with cgroups of version 1 and 2. */
@@ -25,15 +27,23 @@ const HIERARCHIES = ['systemd', 'unified', '.']
   .map((name) => join('/sys/fs/cgroup', name))
   .filter((path) => existsSync(join(path, 'cgroup.procs')));
 
-/** This process's cgroups with the controllers of version 1 that the service uses. */
-const CONTROLLERS = ['memory', 'cpu', 'cpuacct'].flatMap((name) => {
-  const listed = existsSync('/proc/self') ? readFileSync('/proc/self/cgroup', 'utf8') : '';
-  const own = new RegExp(`^\\d+:${name}:(.*)$`, 'm').exec(listed)?.[1];
-  return own === undefined ? [] : [join('/sys/fs/cgroup', name, own)];
-});
+/** The controllers of cgroup version 1 that the service uses, and those that Docker adds. */
+const CONTROLLERS = ['memory', 'cpu', 'cpuacct'];
+const DOCKER_CONTROLLERS = ['devices', 'freezer', 'pids', 'blkio', 'cpuset'];
+
+/** This process's cgroup with that controller, if the machine has it in version 1. */
+function ownCgroup(controller: string): string[] {
+  const listed = readFileSync('/proc/self/cgroup', 'utf8');
+  const own = new RegExp(`^\\d+:${controller}:(.*)$`, 'm').exec(listed)?.[1];
+  return own === undefined ? [] : [join('/sys/fs/cgroup', controller, own)];
+}
 
 /** While this file exists, nvidia-smi fails as between a driver update and the reboot. */
 export const DRIVER_MISMATCH = '/etc/driver-mismatch';
+
+/** Stands for NFS: gives servers with the same `mounted` directory one /home and one store. */
+export const SHARE_FILES = `mkdir -p /mnt/{home,store} /var/lib/nbos/store
+  mount --bind /mnt/home /home; mount --bind /mnt/store /var/lib/nbos/store`;
 
 export const missingServer =
   missingMachine ||
@@ -48,6 +58,10 @@ interface ServerShape extends MachineShape {
   lacksPython?: boolean;
   /** A directory of this machine, which the server gets as /mnt. */
   mounted?: string;
+  /** The host name; by default `gpu`. */
+  name?: string;
+  /** Runs a Docker engine with the default image and the hook for pretend GPUs. */
+  hasDocker?: boolean;
 }
 
 /** Somebody with a browser, as a line of `nbos users add --json`. */
@@ -64,9 +78,8 @@ export interface Person {
 export class Server {
   readonly #folder = mkdtempSync(join(tmpdir(), 'nbos-server-'));
   readonly #driver = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
-  readonly #cgroups = [...HIERARCHIES, ...CONTROLLERS].map((path) =>
-    join(path, basename(this.#folder)),
-  );
+  readonly #engine = mkdtempSync(join(tmpdir(), 'nbos-docker-'));
+  #cgroups: string[] = [];
   readonly #variables = [
     `LD_LIBRARY_PATH=${this.#driver}/lib`,
     `PYTHONPATH=${this.#driver}/python`,
@@ -90,6 +103,9 @@ export class Server {
 
   async #boot(shape: ServerShape): Promise<void> {
     buildDriver(this.#driver, shape);
+    const controllers = [...CONTROLLERS, ...(shape.hasDocker ? DOCKER_CONTROLLERS : [])];
+    const parents = [...HIERARCHIES, ...controllers.flatMap(ownCgroup)];
+    this.#cgroups = parents.map((path) => join(path, basename(this.#folder)));
     const cuda = realpathSync(CUDA);
     const nvidiaSmi = `#!/bin/sh
       [ -e ${DRIVER_MISMATCH} ] || exec ${this.#driver}/bin/nvidia-smi "$@"
@@ -99,9 +115,11 @@ export class Server {
       echo ${shellWord(nvidiaSmi)} >/usr/local/bin/nvidia-smi
       printf '#!/bin/sh\\nexec /opt/node /opt/notebookos/dist/cli/main.js "$@"' >/usr/local/bin/nbos
       mkdir -p /opt/nbos && ln -s ${realpathSync(join(CUDA, '../lab'))} /opt/nbos/jupyterlab
-      chmod 755 /usr/local/bin/{nbos,nvidia-smi}
+      printf '#!/bin/sh\\nexec env "$@"' >/usr/local/bin/sudo
+      printf '#!/bin/sh\\nexec ${this.#driver}/bin/${HOOK}' >/usr/local/bin/${HOOK}
+      chmod 755 /usr/local/bin/{nbos,nvidia-smi,sudo,${HOOK}}
       # The server's cgroup namespace shows only the cgroups that this test has made.
-      for each in /sys/fs/cgroup/{memory,cpu,cpuacct}; do
+      for each in /sys/fs/cgroup/{${controllers}}; do
         if mountpoint -q $each; then mount -o remount,bind,rw $each; fi
       done
       echo '127.0.0.1 localhost gpu gpu.example.org' >/etc/hosts
@@ -114,13 +132,28 @@ export class Server {
     ];
     const binds = [`--bind=${this.#driver}`, ...shown.map((each) => `--bind-ro=${each}`)];
     if (shape.mounted) binds.push(`--bind=${shape.mounted}:/mnt`);
-    for (const path of this.#cgroups) mkdirSync(path);
+    if (shape.name) binds.push(`--hostname=${shape.name}`);
+    if (shape.hasDocker) {
+      copyImage(this.#engine);
+      binds.push(
+        `--bind=${this.#engine}:/var/lib/docker`,
+        '--capability=all',
+        '--system-call-filter=@keyring bpf',
+      );
+    }
+    for (const path of this.#cgroups) {
+      mkdirSync(path);
+      // A new cpuset is empty, and takes no process.
+      for (const name of path.includes('/cpuset/') ? ['cpuset.cpus', 'cpuset.mems'] : [])
+        writeFileSync(join(path, name), readFileSync(join(path, '..', name)));
+    }
     const enter = this.#cgroups.map((path) => `echo $$ >${path}/cgroup.procs`).join('\n');
     const boot = [join(PROJECT_ROOT, 'test/live/install/boot'), this.#folder, setup, ...binds];
     this.#container = spawn('sh', ['-ec', `${enter}\nexec unshare --mount "$@"`, '-', ...boot]);
     for (const stream of [this.#container.stdout!, this.#container.stderr!])
       stream.on('data', (text) => (this.#console += text));
     await this.until('systemctl is-active multi-user.target');
+    if (shape.hasDocker) await this.run('systemctl start docker');
   }
 
   /** The pid of the server's systemd, once it runs. Any other pid could lead to this machine. */
@@ -187,13 +220,18 @@ export class Server {
     return this.run(`curl -sSk -X ${method} '${link.replace('/?', `${path}?`)}'`);
   }
 
-  /** Lays a cable to another server, for which this one is then gpu.example.org. */
-  async connect(other: Server): Promise<void> {
-    const cable = `link add lab type veth peer name lab netns ${other.#init()}`;
-    execFileSync(this.inNetwork('ip'), cable.split(' '));
-    for (const [at, server] of [this, other].entries())
-      await server.run(`ip address add 192.0.2.${at + 1}/24 dev lab; ip link set lab up`);
-    await other.run("printf '127.0.0.1 localhost gpu\\n192.0.2.1 gpu.example.org' >/etc/hosts");
+  /** Puts other servers on one network with this one, which is gpu.example.org for them. */
+  async connect(...others: Server[]): Promise<void> {
+    await this.run(`ip link add lab type bridge
+      ip address add 192.0.2.1/24 dev lab; ip link set lab up
+      # Docker's firewall drops what other bridges forward.
+      if [ -e /run/docker.sock ]; then iptables -I FORWARD -i lab -o lab -j ACCEPT; fi`);
+    for (const [at, other] of others.entries()) {
+      const cable = `link add lab${at} master lab up type veth peer name lab netns ${other.#init()}`;
+      execFileSync(this.inNetwork('ip'), cable.split(' '));
+      await other.run(`ip address add 192.0.2.${at + 2}/24 dev lab; ip link set lab up
+        printf "127.0.0.1 localhost $HOSTNAME\\n192.0.2.1 gpu.example.org\\n" >/etc/hosts`);
+    }
   }
 
   /** Writes a script that runs this machine's `program` in the server's network. */
@@ -239,10 +277,14 @@ export class Server {
       const init = this.#init();
       if (init === undefined) this.#container.kill('SIGKILL');
       else process.kill(Number(init), 'SIGKILL');
-      await once(this.#container, 'exit');
+      // The process of a paused container cannot die, and would keep the server from ending.
+      const thaw = ['-name', 'freezer.state', '-exec', 'sh', '-c', 'echo THAWED >$0', '{}', ';'];
+      const thawing = setInterval(() => spawnSync('find', [...this.#cgroups, ...thaw]), 250);
+      await once(this.#container, 'exit').finally(() => clearInterval(thawing));
     }
     for (const path of this.#cgroups.filter(existsSync))
       execFileSync('find', [path, '-depth', '-type', 'd', '-delete']);
-    for (const folder of [this.#folder, this.#driver]) rmSync(folder, { recursive: true });
+    for (const folder of [this.#folder, this.#driver, this.#engine])
+      rmSync(folder, { recursive: true });
   }
 }

@@ -13,7 +13,10 @@ import { missingEngines, startEngines, type TestEngine } from '../container/engi
 import { eventually } from '../wire/eventually.ts';
 import { blocksOfManual, NO_OPENSSL, RUN_CELL, writeCertificate } from './kit.ts';
 
-const [SITE, ON_GATEWAY, ON_HOSTS] = blocksOfManual('Several machines');
+const [SITE, ON_GATEWAY, ON_HOSTS] = blocksOfManual(
+  'A gateway on its own machine',
+  'reference/setups.md',
+);
 const HOSTS = 3;
 
 /**

@@ -4,8 +4,14 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { newSite } from '../../../cli/live/install/layout.ts';
+import { withHosts } from '../../../cli/live/install/more-hosts.ts';
 import { writeCluster } from '../../../cli/live/options/cluster-file.ts';
 import { addressOf, describedCluster } from '../../../cli/live/options/system-options.ts';
+import {
+  afterInvitation,
+  hasLocalProcesses,
+  siteForHosts,
+} from '../../../cli/live/serve/own-hosts.ts';
 import { commandLineOf } from '../../../cli/live/settings/flags.ts';
 import { OF_GATEWAY, type Settings } from '../../../cli/live/settings/settings.ts';
 import { hostSettings, readSite } from '../../../cli/live/settings/site-file.ts';
@@ -13,6 +19,8 @@ import { storedSettings } from '../../../cli/live/settings/stored.ts';
 import { effectiveSettings } from '../../../cli/live/site/effective.ts';
 import { gatewayStart } from '../../../cli/live/site/remembered.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
+import { allow, newKeyPair } from '../../../live/keys/keys.ts';
+import { nbosHere } from '../../cli/here.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { refuses, works } from '../commands/run-here.ts';
 import { findingsOf, subjectWith } from '../doctor/subject-kit.ts';
@@ -329,6 +337,49 @@ test("the manual's site file for a class is valid, and has all that an installat
   write(site);
   assert.is(readSite(config).gateway.policy, 'fair');
   assert.equal(site.gateway, { ...newSite().gateway, url: site.gateway.url, policy: 'fair' });
+});
+
+test('the doctor uses the site file that a data directory remembers', async () => {
+  write({ workspace: at('gone'), docker: false });
+  const { given, kept } = gatewayStart({ config, data: at('data') });
+  writeCluster(at('data'), { ...(await describedCluster(given, at('data'))), ...kept });
+  const doctor = () => nbosHere(['doctor', '--quick', '--json', '--data', at('data')]);
+  assert.match((await doctor()).stdout, at('gone'));
+  rmSync(config);
+  assert.match((await doctor()).stderr, 'site.json, which is not there');
+});
+
+test('a single server that opens to other hosts keeps its own host, port, files and store', async () => {
+  const data = at('data');
+  const start = async (gateway: object) => {
+    write({ accounts: {}, gateway: { url: 'https://gpu', ...gateway } });
+    const { given, kept } = gatewayStart({ config, data });
+    const cluster = { ...(await describedCluster(given, data)), ...kept };
+    writeCluster(data, cluster);
+    return cluster;
+  };
+  const alone = await start({ hosts: 1 });
+  const open = await start(withHosts({ gateway: { hosts: 1 } }, 3).gateway!);
+  assert.equal([open.hosts, open.linkPort, open.invitePort], [alone.hosts, alone.linkPort, 7400]);
+  assert.ok(hasLocalProcesses(open));
+  for (const [defaults, limit] of Object.entries({ '0.5.0': 2, '0.6.0': 0 }))
+    assert.is(
+      (await start({ defaults, listenAfterInvite: '0.0.0.0:7400' })).joins?.gpusPerHost,
+      limit,
+    );
+  const { isDue } = afterInvitation(data, open, 7400);
+  await allow(join(data, 'keys'), 'h1', newKeyPair().publicKey);
+  assert.not(isDue());
+  await allow(join(data, 'keys'), 'h2', newKeyPair().publicKey);
+  assert.ok(isDue());
+  write(siteForHosts(data, open, readSite(config)));
+  assert.equal(readSite(config).hosts, {
+    store: `file:${data}/store`,
+    join: ['gpu:7400'],
+    listen: '0.0.0.0:7401',
+    'trust-network': true,
+  });
+  assert.not(hasLocalProcesses(await start({ listen: '0.0.0.0:7400' })), 'a gateway alone');
 });
 
 test.run();

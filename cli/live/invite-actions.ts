@@ -1,0 +1,101 @@
+import { X509Certificate } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { NbosError } from '../../core/errors.ts';
+import { plainUrl } from '../../live/client/running.ts';
+import { HTTP_LIMITS, isLoopback, SHARED_FOLDER } from '../../live/gateway/index.ts';
+import { invitationSecret, invitationText, pinOf } from '../../live/keys/invitation.ts';
+import { InvitationList } from '../../live/keys/invitation-list.ts';
+import { keyPair } from '../../live/keys/keys.ts';
+import { PARTS } from '../../live/stores/file-store.ts';
+import { textTable } from '../../traces/files/text-table.ts';
+import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
+import { SITE_FILE, UNIT_FILE } from './install/layout.ts';
+import { type ClusterFile, knownCluster, servedFolder } from './options/cluster-file.ts';
+import { gatewayData, readSite } from './settings/site-file.ts';
+
+/**
+ * `nbos invite`: prints the command with which a new machine joins as a host. Also lists and
+ * withdraws invitations.
+ * @throws NbosError usage
+ */
+export async function invite(given: Arguments): Promise<void> {
+  const data = servedFolder(gatewayData(given));
+  const cluster = knownCluster(data);
+  const { site, joins, access = {}, limits } = cluster;
+  const list = new InvitationList(join(data, 'keys'));
+  const withdrawn = textOf(given, 'withdraw');
+  if (withdrawn !== undefined) {
+    await list.withdraw(withdrawn);
+    return printResult(given, `${withdrawn}: withdrawn; hosts that have joined stay`, {
+      id: withdrawn,
+    });
+  }
+  if (isSet(given, 'list')) {
+    const valid = await list.valid();
+    const rows = valid.map(({ id, createdAt, endsAt }) => [id, createdAt, endsAt]);
+    return printResult(given, textTable(['id', 'since', 'until'], rows), valid);
+  }
+  const isInstalled = site?.path === SITE_FILE && existsSync(UNIT_FILE);
+  if (isInstalled && joins === undefined)
+    throw new NbosError(
+      'usage',
+      'this server takes no other hosts, since it was started without gateway.listenAfterInvite',
+      'Run sudo nbos install --hosts 16, and restart the service once, as that command says.',
+    );
+  const link = site && readSite(site.path).hosts.join;
+  if (link === undefined || joins === undefined || access.url === undefined)
+    throw new NbosError(
+      'usage',
+      `the gateway in ${data} was not started with a site file that has gateway.url and gateway.listen`,
+      'Start it so with --config FILE, or make key files: nbos keys.',
+    );
+  const url = plainUrl(access.url);
+  if (!url.startsWith('https:') && !isLoopback(new URL(url).hostname))
+    throw new NbosError(
+      'bind-insecure',
+      `hosts would get their keys from ${url} in the clear`,
+      'Serve it with TLS, or make key files: nbos keys.',
+    );
+  const forMs = Math.round(numberOf(given, 'for')!);
+  const { mostInvitationMs } = { ...HTTP_LIMITS, ...limits };
+  if (forMs > mostInvitationMs)
+    throw new NbosError(
+      'usage',
+      `--for: an invitation lasts at most ${mostInvitationMs / 3_600_000} hours`,
+      "Invite again later, or raise the gateway's option mostInvitationMs.",
+    );
+  const endsAt = Date.now() + forMs;
+  const secret = invitationSecret(await keyPair(join(data, 'keys'), 'gateway'), endsAt);
+  const certificate = access['tls-cert'];
+  const pin = certificate && pinOf(new X509Certificate(readFileSync(certificate)));
+  const shared = isInstalled ? sharedFolders(data, cluster) : undefined;
+  const sharedPaths = shared?.map(({ folder, sample }) => join(folder, sample)).filter(existsSync);
+  const invitation = invitationText({ url, secret, pin, sharedPaths });
+  const until = new Date(endsAt).toISOString();
+  const id = await list.add(secret, endsAt);
+  if (shared)
+    printNote(
+      given,
+      `A new host needs nbos, must mount this server's ${shared.map(({ folder }) => folder).join(' and ')} at the same paths, and must reach ${url} and ${link.join(', ')}.`,
+    );
+  // Scripts may run the command that sites with `listen` have always printed.
+  const command =
+    isInstalled && cluster.invitePort
+      ? `echo NBOS_INVITATION=${invitation} | sudo nbos install --join`
+      : `NBOS_INVITATION=${invitation} nbos agent`;
+  printNote(given, `Run this on each new host before ${until}. It is a secret, with the id ${id}:`);
+  printResult(given, command, { invitation, endsAt: until, id });
+}
+
+/** The directories that all hosts mount, each with an entry that an empty mount point lacks. */
+function sharedFolders(
+  data: string,
+  { workspace, store }: ClusterFile,
+): { folder: string; sample: string }[] {
+  const folder = store === '' ? join(data, 'store') : /^file:(.*)/.exec(store)?.[1];
+  return [
+    { folder: workspace, sample: SHARED_FOLDER },
+    ...(folder ? [{ folder, sample: PARTS }] : []),
+  ];
+}

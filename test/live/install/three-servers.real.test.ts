@@ -1,0 +1,106 @@
+// time-limit: 1500 s
+
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { SystemStatus } from '../../../live/api/admin-types.ts';
+import { testWithPart } from '../../skip.ts';
+import { scratchFolder } from '../../traces/scratch.ts';
+import { missingEngines } from '../container/engines.ts';
+import { eventually } from '../wire/eventually.ts';
+import { missingServer, type Person, Server, SHARE_FILES } from './server.ts';
+
+const WAIT_MS = 200_000;
+const OPEN_PORTS = "ss -Hltn | awk '$4 !~ /^127/ { print $4 }' | sort | xargs";
+const DOWNLOAD = `import pathlib; x = bytes(5_000_000)
+weights = pathlib.Path.home() / '.cache/weights'
+weights.parent.mkdir(exist_ok=True); weights.write_text('42')`;
+const RECALL = "print(len(x), (pathlib.Path.home() / '.cache/weights').read_text())";
+
+async function statusOf(first: Server): Promise<SystemStatus> {
+  return JSON.parse(await first.run('nbos status --json'));
+}
+
+async function checkWorkplace(first: Server, ann: Person): Promise<void> {
+  const tools = await first.cell(
+    ann,
+    `%%bash
+    set -e; python -V; curl -V; nano -V; tmux new-session -d true; echo KEY=1 >~/.env
+    git init -q /home/shared/course; cd /home/shared/course
+    echo '{"cells": [{"cell_type": "markdown", "metadata": {}, "source": "Week one"}], "metadata": {}, "nbformat": 4, "nbformat_minor": 4}' >week.ipynb
+    git add .; git -c user.name=a -c user.email=a@example.org commit -qm first
+    cd; gitpuller /home/shared/course master course
+    curl -sk -o /dev/null -w 'reached %{http_code}' https://192.0.2.1:8443/healthz`,
+  );
+  assert.match(tools, 'reached 200');
+  assert.match(await first.ask(ann, 'GET /nbconvert/html/ann/course/week.ipynb'), 'Week one');
+  assert.match(await first.ask(ann, 'GET /api/contents/ann/.env'), 'KEY=1');
+  assert.match(
+    await first.cell(ann, 'import socket; socket.create_server(("", 700))'),
+    'PermissionError',
+  );
+}
+
+async function grow(first: Server, others: Record<string, Server>): Promise<void> {
+  await first.connect(...Object.values(others));
+  for (const each of [first, ...Object.values(others)]) await each.run(SHARE_FILES);
+  const installed = await first.run(
+    'sudo nbos install --docker --url https://gpu.example.org:8443',
+  );
+  assert.match(installed, /Kernels cannot reach each other.*the internet/s);
+  const [ann, bob] = (await first.addPeople('ann bob')) as [Person, Person];
+  await first.cell(ann, DOWNLOAD);
+  await checkWorkplace(first, ann);
+  const training = first.cell(bob, "import tiny; tiny.train_until('enough'); print('finished')");
+  await first.until('grep training bob.a');
+  const before = await statusOf(first);
+  assert.is(await first.run(OPEN_PORTS), '0.0.0.0:8443\n');
+
+  const invite = /another GPU server: (.*)/.exec(installed)![1]!;
+  const join = (await first.run(invite)).trim().split('\n').at(-1)!;
+  for (const [id, server] of Object.entries(others)) {
+    assert.match(await server.run(join), 'made the Docker network nbos');
+    await first.until(`nbos hosts | grep "${id} *up"`);
+    assert.is(await server.run(OPEN_PORTS), '0.0.0.0:7401\n');
+  }
+  assert.is(await first.run(OPEN_PORTS), '0.0.0.0:7400 0.0.0.0:7401 0.0.0.0:8443\n');
+  const after = await statusOf(first);
+  assert.is(after.hosts.map(({ id, gpus }) => `${id} ${gpus}`).join(), 'h1 1,gpu2 2,gpu3 3');
+  assert.is(after.gateway.pid, before.gateway.pid, 'nothing was restarted');
+  await first.run('touch /home/bob/enough');
+  assert.match(await training, /^training\nfinished$/m);
+
+  const annsKernel = async () =>
+    (await statusOf(first)).kernels.find(({ path }) => path === 'ann/a.ipynb')!;
+  // Only gpu3 has three GPUs, so the notebook loses the host of its last cell at least once.
+  for (const [id, server] of Object.entries(others).reverse()) {
+    await eventually(async () => {
+      const { replicas } = await annsKernel();
+      return replicas.filter(({ role }) => role === 'leader' || role === 'follower').length === 3;
+    }, WAIT_MS);
+    assert.match(await first.cell(ann, `# nbos: gpus=3\n${RECALL}`), '5000000 42');
+    await server.run('ip link set lab down');
+    await first.until(`nbos hosts | grep "${id} *down"`);
+    assert.match(await first.cell(bob, 'print(6 * 7)', `without-${id}`), /^42$/m);
+    assert.match(await first.cell(ann, RECALL), '5000000 42');
+    await server.run('ip link set lab up');
+    await first.until(`nbos hosts | grep "${id} *up"`);
+  }
+}
+
+testWithPart(
+  test,
+  missingServer || missingEngines,
+  'a Docker site grows to three unequal servers during a training, and works without either new one',
+  () => {
+    const shape = { hasDocker: true, mounted: scratchFolder() };
+    return Server.use({ ...shape, cards: 1 }, (first) =>
+      Server.use({ ...shape, name: 'gpu2', cards: 2, cardMb: 4_096 }, (gpu2) =>
+        Server.use({ ...shape, name: 'gpu3', cards: 3, cardMb: 16_384 }, (gpu3) =>
+          grow(first, { gpu2, gpu3 }),
+        ),
+      ),
+    );
+  },
+);
+
+test.run();
