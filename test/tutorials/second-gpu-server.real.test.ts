@@ -32,11 +32,11 @@ async function follow(first: Server, second: Server): Promise<void> {
   }
 
   const where = '# nbos: gpus=1\nprint(len(x), pathlib.Path("/etc/which").read_text())';
-  await first.run('nbos quota ann --memory-mb 4000; nbos hosts drain h1 --wait 5m');
+  await first.run('nbos quota ann --memory-mb 4000; nbos hosts drain h1 --wait 5min');
   assert.match(await first.cell(ann, where), '5000000 second');
   assert.not.match(await second.run('nbos install'), 'writing');
 
-  await first.run('nbos hosts enable h1; nbos hosts drain gpu2 --wait 5m');
+  await first.run('nbos hosts enable h1; nbos hosts drain gpu2 --wait 5min');
   await second.run('nbos uninstall');
   await first.run('systemctl restart nbos; nbos install');
   assert.match(await first.cell(ann, where), '5000000 first', 'the first server starts alone');

@@ -8,6 +8,7 @@ import { holds, type Machine } from './machine.ts';
 /** The changes that `nbos install` makes to the machine outside NotebookOS's own directories. */
 
 const HEADING = '# Written by "nbos install".';
+const UNIT_DROP_INS = `${UNIT_FILE}.d`;
 const SUDO_COMMAND = '/usr/sbin/nbos';
 
 /** A file that configures another program. */
@@ -34,7 +35,7 @@ const DROP_INS: readonly DropIn[] = [
     service: 'systemd-logind',
   },
   {
-    path: `${UNIT_FILE}.d/persistence-mode.conf`,
+    path: `${UNIT_DROP_INS}/persistence-mode.conf`,
     // A missing or hanging driver must not keep the service from starting.
     text: '[Service]\nExecStartPre=-/usr/bin/timeout 60 nvidia-smi -pm 1',
     risk: "the GPUs' persistence mode may be off, so that the driver answers slowly and parking fails",
@@ -62,6 +63,8 @@ export function revertMachine(machine: Machine): void {
     machine.remove(path);
     reload(machine, service);
   }
+  if (existsSync(UNIT_DROP_INS))
+    machine.run(['rmdir', '--ignore-fail-on-non-empty', UNIT_DROP_INS]);
   if (!machine.isChanged(SUDO_COMMAND)) machine.remove(SUDO_COMMAND);
 }
 

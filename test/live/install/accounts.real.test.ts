@@ -44,7 +44,8 @@ testWithPart(test, missingServer, "a class gets the machine's accounts as they a
     const again = await server.try('nbos users add dan $(id -u dan)');
     assert.match(again.output, /keep their links: dan.*has no Unix account/s);
     assert.is(again.status, 1);
-    const [{ until }] = JSON.parse(await server.run('nbos users renew --from class.csv --json'));
+    await server.run('nbos users renew --from class.csv --json >renewed.json');
+    const [{ until }] = JSON.parse(await server.run('cat renewed.json'));
     assert.ok(Date.parse(until) > Date.now() + 180 * 86_400_000);
     assert.match(await server.ask(eve, 'GET /api/contents/eve'), 'course');
     await server.run('nbos users remove eve; ! nbos users renew eve');
