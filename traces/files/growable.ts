@@ -82,7 +82,7 @@ export class RareColumn<V extends string | number> {
   set(at: number, value: V | undefined): void {
     if (value === undefined || value === this.#none) return;
     this.#fill(at);
-    this.#values.push(value);
+    this.#values[at] = value;
   }
 
   /** The column, permuted by `order` if given; undefined if no value was ever set. */

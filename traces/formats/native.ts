@@ -32,6 +32,14 @@ import type { ImportContext, Imported, Importer } from './importer.ts';
 
 const TABLES = [SESSIONS_FILE, CELLS_FILE] as const;
 const MOST_INDEX = 0xfffffffe;
+const SESSION_COLUMNS = {
+  required: NATIVE_SESSION_COLUMNS.slice(0, 3),
+  optional: [...NATIVE_SESSION_COLUMNS.slice(3), GPU_MEMORY_COLUMN],
+};
+const CELL_COLUMNS = {
+  required: NATIVE_CELL_COLUMNS.slice(0, 4),
+  optional: [...NATIVE_CELL_COLUMNS.slice(4), JOB_COLUMN, PRIORITY_COLUMN, DUE_COLUMN],
+};
 
 /**
  * Reads a trace folder in NotebookOS' own format. Uses the fast binary copy, columns.bin, if it is
@@ -124,17 +132,16 @@ export async function readNativeTables(
   const sums = [createHash('sha256'), createHash('sha256')] as const;
   const sessions = await readTable(
     sessionsPath,
-    { required: NATIVE_SESSION_COLUMNS, optional: [GPU_MEMORY_COLUMN] },
+    SESSION_COLUMNS,
     (row) => readSession(row, builder, context.notes, plain),
     { onProgress: progress(sessionsPath), onBytes: (bytes) => sums[0].update(bytes), faults },
   );
   const readCell = cellReader(builder, context.notes, plain);
-  const cells = await readTable(
-    cellsPath,
-    { required: NATIVE_CELL_COLUMNS, optional: [JOB_COLUMN, PRIORITY_COLUMN, DUE_COLUMN] },
-    readCell,
-    { onProgress: progress(cellsPath), onBytes: (bytes) => sums[1].update(bytes), faults },
-  );
+  const cells = await readTable(cellsPath, CELL_COLUMNS, readCell, {
+    onProgress: progress(cellsPath),
+    onBytes: (bytes) => sums[1].update(bytes),
+    faults,
+  });
   noteTable(sessions, context.notes, sessionsPath);
   noteTable(cells, context.notes, cellsPath);
   TABLES.forEach((name, i) => {

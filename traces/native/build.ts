@@ -29,7 +29,7 @@ export interface CellInput {
   readonly durationMs: number;
   readonly shape: Readonly<ResourceVector>;
   /** mean utilisation of the cell's GPUs in percent, 0 … 100 */
-  readonly utilizationPct?: number;
+  readonly utilizationPct?: number | undefined;
   readonly model?: string;
   readonly dataset?: string;
   readonly stateBytes?: number;
@@ -63,6 +63,8 @@ export interface JobColumns {
   /** each job's priority; empty if the jobs have no priorities */
   readonly priority?: readonly number[];
   readonly dueInMs?: readonly number[];
+  readonly gpuMemoryMb?: readonly (number | undefined)[];
+  readonly utilizationPct?: readonly (number | undefined)[];
 }
 
 /** A dictionary-encoded column: its distinct values, and for each row the index of its value. */
@@ -167,6 +169,10 @@ export class TraceBuilder {
     this.#end.data[session] = endMs;
   }
 
+  setSessionGpuMemory(session: number, mb: number): void {
+    this.#gpuMemory.set(session, mb);
+  }
+
   /** Updates a session's start time, for sources that reveal it only later. */
   setSessionStart(session: number, startMs: number): void {
     this.#start.data[session] = startMs;
@@ -204,6 +210,7 @@ export class TraceBuilder {
     const { count, ids, submitMs, durationMs, shape, user, gpuType, model } = jobs;
     for (const [job, value] of jobs.priority?.entries() ?? []) this.#priority.set(job, value);
     for (const [job, value] of jobs.dueInMs?.entries() ?? []) this.#dueIn.set(job, value);
+    for (const [job, mb] of jobs.gpuMemoryMb?.entries() ?? []) this.#gpuMemory.set(job, mb);
     assert(this.#ids.length === 0, 'jobs are added to a builder that has sessions');
     const own = new Uint32Array(count);
     const ends = new Float64Array(count);
@@ -228,7 +235,9 @@ export class TraceBuilder {
     this.#submit.append(submitMs, count);
     this.#duration.append(durationMs, count);
     this.#shape.append(shapes, count);
-    this.#utilization.append(new Uint8Array(count).fill(NO_UTILIZATION), count);
+    const percents = new Uint8Array(count).fill(NO_UTILIZATION);
+    percents.set(jobs.utilizationPct?.map((percent) => percent ?? NO_UTILIZATION) ?? []);
+    this.#utilization.append(percents, count);
     this.#model.append(
       renumbered(model, count, (each) => this.#models.numberOf(each)),
       count,

@@ -34,6 +34,11 @@ export const FIELDS = {
   session: { units: {}, meaning: 'the notebook session that it belongs to' },
   cpus: { units: COUNT_UNITS, meaning: 'CPU cores it needs' },
   memory: { units: { ...MEMORY_UNITS, tres: 0 }, meaning: 'memory it needs' },
+  gpu_memory: {
+    units: { ...MEMORY_UNITS, B: 1e-6 },
+    meaning: 'the most memory that it used on one GPU',
+  },
+  gpu_load: { units: { '%': 1, share: 100 }, meaning: 'how busy it kept its GPUs' },
   gpu_type: { units: {}, meaning: 'the type of GPU it asks for' },
   model: { units: {}, meaning: 'the model that it trains' },
   priority: { units: {}, meaning: 'a number that policies may order jobs by' },
@@ -143,6 +148,7 @@ const UNIT_WORDS: readonly (readonly [string, RegExp])[] = [
   ['GB', /(^|[^a-z])gb$/],
   ['GiB', /(^|[^a-z])gib$/],
   ['MiB', /(^|[^a-z])mib$/],
+  ['B', /(^|[^a-z])bytes$/],
   ['milli', /(^|[^a-z])(milli|millis)$/],
   ['%', /(%|(^|[^a-z])(pct|percent))$/],
 ];

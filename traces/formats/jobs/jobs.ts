@@ -61,6 +61,9 @@ export class Jobs {
   readonly priority: number[] = [];
   /** each job's time from submission to deadline, in the unit of `submit`; -1 for no deadline */
   readonly dueIn: number[] = [];
+  /** each job's measured GPU memory and utilisation; empty if the table has no such column */
+  readonly gpuMemoryMb: (number | undefined)[] = [];
+  readonly utilizationPct: (number | undefined)[] = [];
 
   get count(): number {
     return this.submit.length;

@@ -22,6 +22,8 @@ const HOUR_MS = 3_600_000;
  * time of 0 means that the time is missing, not 1 January 1970.
  */
 const SURELY_A_DATE = 1e9;
+/** A column of GPU memory without a larger value is probably in GB. */
+const MAX_LIKELY_GB = 200;
 const MOMENTS = ['submit', 'start', 'end', 'deadline'] as const;
 
 /** The jobs read from a table, with the facts needed to infer the units of their times. */
@@ -68,7 +70,21 @@ export async function readJobs(
   const free = read.jobs.gpuTypes.clear((name) => name.includes('|'));
   const message = 'placed on any type of GPU: jobs that name several types to choose from';
   if (free > 0) notes.add('gpu-type-alternatives', message, path, free);
+  for (const [field, values, most, unit, other] of [
+    ['gpu_load', read.jobs.utilizationPct, 1, '%', 'share'],
+    ['gpu_memory', read.jobs.gpuMemoryMb, MAX_LIKELY_GB, 'MB', 'GB'],
+  ] as const)
+    if (found[field]?.[0]?.unit === '' && values.every((value = 0) => value <= most))
+      notes.add(
+        `${field.replace('_', '-')}-unit`,
+        `${field} is read in ${unit}, and never exceeds ${most}; its column may need :${other}`,
+        path,
+      );
   return read;
+}
+
+function roundedIfGiven(value: number): number | undefined {
+  return Number.isNaN(value) ? undefined : Math.round(value);
 }
 
 /** Whether some jobs were submitted at time 0, and all others decades after 1970. */
@@ -138,6 +154,8 @@ class JobReader {
   readonly #gpus: Pick<AmountColumns, 'read' | 'where'> | undefined;
   readonly #cpus: AmountColumns | undefined;
   readonly #memory: AmountColumns | undefined;
+  readonly #gpuMemory: AmountColumns | undefined;
+  readonly #gpuLoad: AmountColumns | undefined;
   readonly #id: TextColumns | undefined;
   readonly #model: TextColumns | undefined;
   readonly #texts: readonly (readonly [Names, TextColumns])[];
@@ -200,6 +218,8 @@ class JobReader {
     this.#gpus = own === undefined ? gpus : { read: own, where: (row) => gpus!.where(row) };
     this.#cpus = amount('cpus', true);
     this.#memory = amount('memory', true);
+    this.#gpuMemory = amount('gpu_memory', true);
+    this.#gpuLoad = amount('gpu_load', true);
     this.#id = found.id && new TextColumns(columns, found.id);
     this.#model = found.model && new TextColumns(columns, found.model);
     const { users, sessions, gpuTypes, models } = this.#jobs;
@@ -241,6 +261,8 @@ class JobReader {
       : this.#durationOf(row, began);
     const priority = this.#priority === undefined ? 0 : this.#priorityOf(row, this.#priority);
     const deadline = this.#deadline?.read(row);
+    const gpuMemoryMb = this.#gpuMemory?.read(row);
+    const gpuLoad = this.#gpuLoad?.read(row);
     const openEnds = this.#openEnds;
     const last = (this.#end === undefined ? 0 : duration || 0) + (began || submit);
     if (last > openEnds.latest) openEnds.latest = last;
@@ -271,6 +293,8 @@ class JobReader {
     jobs.submit.push(submit);
     jobs.duration.push(outlives ? began : duration);
     jobs.shape.push(shape);
+    if (gpuMemoryMb !== undefined) jobs.gpuMemoryMb.push(roundedIfGiven(gpuMemoryMb));
+    if (gpuLoad !== undefined) jobs.utilizationPct.push(roundedIfGiven(gpuLoad));
     if (this.#priority !== undefined) jobs.priority.push(priority);
     if (deadline !== undefined) jobs.dueIn.push(deadline >= submit ? deadline - submit : -1);
     if (deadline! < submit) this.#note(row, 'deadline-ignored', 'deadlines before the submission');

@@ -72,6 +72,8 @@ function addAlone(builder: TraceBuilder, jobs: Jobs, offsetOf: Offset): void {
     model: models.column(),
     priority: jobs.priority,
     dueInMs: jobs.dueIn,
+    gpuMemoryMb: jobs.gpuMemoryMb,
+    utilizationPct: jobs.utilizationPct,
   });
 }
 
@@ -85,7 +87,10 @@ function addJoined(
   const { ids, users, sessions, submit, duration, gpuTypes, models, shapes, shape } = jobs;
   const names = rule === 'given' ? sessions : users;
   const isNamed = names.of.length > 0;
-  const open = new Map<string, { session: number; offset: number; endMs: number }>();
+  const open = new Map<
+    string,
+    { session: number; offset: number; endMs: number; peakMb?: number }
+  >();
   for (const job of orderOf(jobs, isNamed)) {
     const name = isNamed ? names.name(job) : '';
     const submitMs = submit.data[job]!;
@@ -103,6 +108,11 @@ function addJoined(
     }
     last.endMs = Math.max(last.endMs, submitMs + durationMs);
     builder.setSessionEnd(last.session, last.endMs + last.offset + endPadMs);
+    const mb = jobs.gpuMemoryMb[job];
+    if (mb !== undefined) {
+      last.peakMb = Math.max(last.peakMb ?? 0, mb);
+      builder.setSessionGpuMemory(last.session, last.peakMb);
+    }
     builder.addCell({
       session: last.session,
       submitMs: submitMs + last.offset,
@@ -112,6 +122,7 @@ function addJoined(
       job: ids[job] ?? '',
       priority: jobs.priority[job],
       dueInMs: jobs.dueIn[job],
+      utilizationPct: jobs.utilizationPct[job],
     });
   }
 }

@@ -1,3 +1,4 @@
+import { MAX_GPU_MEMORY_MB } from '../../native/gpu-memory.ts';
 import type { NameList } from '../../native/interning.ts';
 import type { TableRow } from '../../tables/table-row.ts';
 import { MOST_GPUS } from '../fields.ts';
@@ -6,6 +7,11 @@ import { rowTresGpus, type TresContext, tresAmount } from './slurm.ts';
 import { isMissing } from './times.ts';
 
 const MOST_AMOUNT = 1e12;
+const MAX_AMOUNTS: Partial<Record<Field, number>> = {
+  gpus: MOST_GPUS,
+  gpu_memory: MAX_GPU_MEMORY_MB,
+  gpu_load: 100,
+};
 const TRES = 'tres';
 
 /** Collects the distinct columns that a reader needs, and assigns their TableRow indexes. */
@@ -40,7 +46,7 @@ export class AmountColumns {
     }));
     this.#mayLack = mayLack;
     this.#field = field;
-    this.#most = field === 'gpus' ? MOST_GPUS : MOST_AMOUNT;
+    this.#most = MAX_AMOUNTS[field] ?? MOST_AMOUNT;
     this.#tres = tres;
   }
 
@@ -72,9 +78,11 @@ export class AmountColumns {
     return rowTresGpus(row, c, this.#tres);
   }
 
-  /** Parses Kubernetes-style quantities: `500m` of cores, and `16Gi` or `16G` of memory. */
+  /** Parses Kubernetes-style quantities: `500m` of cores, and `16Gi` or `16G` of memory; and a load's `%`. */
   #withSuffix(text: string): number {
-    if (this.#field === 'memory')
+    if (this.#field === 'gpu_load')
+      return text.endsWith('%') ? quantityOf(text.slice(0, -1)) : Number.NaN;
+    if (this.#field === 'memory' || this.#field === 'gpu_memory')
       return /[A-Z]i?$/.test(text) ? quantityOf(text) / 1e6 : Number.NaN;
     return text.endsWith('m') ? quantityOf(text) : Number.NaN;
   }
