@@ -23,7 +23,9 @@ export function addAllCommands(program: Program): void {
     loadPolicy: async (nameOrPath, layers) => {
       const { configFor, resolvePolicy } = await import('../sim/policy-file.ts');
       const { policy } = await resolvePolicy(nameOrPath);
-      return { policy, config: configFor(policy, ...layers) };
+      const { policyWarnings } = await import('../sim/policy-warnings.ts');
+      const config = configFor(policy, ...layers);
+      return { policy, config, warnings: policyWarnings(policy, config) };
     },
   });
 }

@@ -12,6 +12,7 @@ import { TIMER_KINDS } from '../core/events.ts';
 import type { State } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import type { FaultPlan } from './chance/faults.ts';
+import { GpuHabits } from './chance/gpu-habits.ts';
 import { type Latencies, POOL } from './chance/latency.ts';
 import { SessionTraits } from './chance/session-traits.ts';
 import { KIND, PRIORITY } from './event-kinds.ts';
@@ -45,6 +46,7 @@ export class SimCluster {
   private readonly faults: FaultPlan;
   private readonly traits: SessionTraits;
   private readonly cards: GpuCosts;
+  readonly habits: GpuHabits;
   /** undefined unless cells share GPUs */
   readonly shared: SharedRuns | undefined;
   /**
@@ -88,11 +90,13 @@ export class SimCluster {
     this.faults = faults;
     this.traits = new SessionTraits(trace, latencies, config);
     this.cards = new GpuCosts(config, trace.sessions.count, latencies, this.traits);
+    this.habits = new GpuHabits(trace, config, this.traits);
     this.shared = state.sharesGpus
       ? new SharedRuns({
           state,
           heap,
-          gpus: new SharedGpus(state, trace.sessions.count, this.traits),
+          gpus: new SharedGpus(state, trace.sessions.count, this.traits, this.habits),
+          habits: this.habits,
           costs: this.cards,
           scheduleEnd: (run) => this.scheduleEnd(run.execution, run),
         })
@@ -294,17 +298,22 @@ export class SimCluster {
     run.slowedMs = 0;
     run.rateSince = run.startAt;
     run.sharedGpu = -1;
+    if (effect.gpuMillis > 0) this.shared?.begin(run);
     if (effect.cards?.claim === undefined) this.scheduleEnd(execution, run);
     else this.shared!.awaitCode(run, effect.cards);
   }
 
   private chargeDevices(effect: Execute, run: Run, at: number): void {
     const plan = effect.gpuMillis > 0 ? effect.cards : undefined;
-    run.staysOnGpus = plan !== undefined;
+    const isScript = plan?.claim !== undefined && this.habits.runsScripts(run.session);
+    run.staysOnGpus = plan !== undefined && !isScript;
     run.cards = plan && workOf(plan);
     if (plan !== undefined) {
-      run.deviceLoadMs = this.cards.loadMs(effect, plan, at);
-      run.deviceUnloadMs = this.cards.unloadMs(run);
+      // A script loads its own model, within the cell's run time.
+      run.deviceLoadMs = isScript
+        ? Math.round(this.cards.clearMs(run.session, plan, at))
+        : this.cards.loadMs(effect, plan, at);
+      run.deviceUnloadMs = isScript ? 0 : this.cards.unloadMs(run);
       return;
     }
     const modelMb = this.traits.modelMb(effect.session, effect.cell);

@@ -5,8 +5,9 @@ import type { JobFacts } from '../core/job-facts.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { Core } from '../core/scheduler.ts';
 import { type CoreOptions, knowsUsers } from '../core/state/state.ts';
-import { jobNames, type Trace } from '../traces/native/trace.ts';
+import type { Trace } from '../traces/native/trace.ts';
 import { DEVICE_EXCLUDED_MS, FaultPlan } from './chance/faults.ts';
+import { needsWholeGpus } from './chance/gpu-habits.ts';
 import { Latencies } from './chance/latency.ts';
 import { SimCluster } from './cluster.ts';
 import { KIND, PRIORITY } from './event-kinds.ts';
@@ -55,9 +56,9 @@ export class Engine {
   private readonly randomFaults: boolean;
   /** whether the policy has a function that could read a job's model, user, priority or deadline */
   private readonly readsJobs: boolean;
-  /** set for a trace of batch jobs, which get whole GPUs as they do on a live site */
   /** true while the events of one report are dispatched, which the scheduler must see together */
   private isBatching = false;
+  /** set for a trace of batch jobs, which get whole GPUs */
   private readonly wholeGpus: true | undefined;
   /**
    * for each session: ids of its containers whose processes the policy ended while the kernel was
@@ -82,7 +83,7 @@ export class Engine {
     this.core = Core.create(config, policy, { ...options, spreads: true });
     this.readsJobs =
       knowsUsers(this.core.state) || Boolean(policy.order ?? policy.rate ?? policy.place);
-    if (config.gpuSharing === 'managed' && jobNames(trace) !== undefined) this.wholeGpus = true;
+    if (needsWholeGpus(trace, config)) this.wholeGpus = true;
     const latencies = new Latencies(config);
     this.faults = new FaultPlan(config);
     this.cluster = new SimCluster(this.core.state, trace, this.heap, latencies, this.faults);
@@ -225,10 +226,14 @@ export class Engine {
     if (run.ticket !== b) return undefined;
     if (kind === KIND.observed) return shared.observed(run, at);
     if (kind === KIND.exhausted) return shared.exhausted(run, at);
-    this.isBatching = true;
-    for (const report of shared.codeStarted(run, at)) this.dispatch(report);
-    this.isBatching = false;
+    for (const report of shared.codeStarted(run, at)) this.dispatchInBatch(report);
     return undefined;
+  }
+
+  private dispatchInBatch(event: Event): void {
+    this.isBatching = true;
+    this.dispatch(event);
+    this.isBatching = false;
   }
 
   private cellArrives(session: number, cell: number, at: number): void {
@@ -275,6 +280,9 @@ export class Engine {
     const run = this.cluster.runs[execution]!;
     if (run.ticket !== ticket || run.releaseAt !== at) return; // the event is outdated
     this.cluster.released(execution, run, at);
+    // A script's memory is free once it has ended.
+    if (run.sharedGpu !== -1 && !run.staysOnGpus)
+      this.dispatchInBatch({ kind: 'cards-kept', at, container: run.container, kept: undefined });
     this.dispatch({
       kind: 'execution-released',
       at,
@@ -319,6 +327,8 @@ export class Engine {
       // In a trace, user 0 means unknown. Subtract 1, because the scheduler uses -1 for that.
       user: this.readsJobs ? sessions.user[session]! - 1 : undefined,
     });
+    if (this.core.state.lendsMemory && this.cluster.habits.stays(session))
+      this.dispatch({ kind: 'session-pinned', at, session, pinned: false, stays: 'sticky' });
     this.workload.sessionOpened(session);
     if (this.randomFaults) this.armCrash(session, 0, at);
   }

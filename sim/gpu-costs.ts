@@ -163,9 +163,14 @@ export class GpuCosts {
    * Time to copy the model off the GPU after a cell, in order to save it; 0 if saving is put off.
    */
   unloadMs({ session, cell, workMs }: Run): number {
-    if (this.#config.gpuSharing === 'plain') return 0;
+    if (this.#config.gpuSharing === 'plain' || this.#copiesAfterReply) return 0;
     const copyMs = this.#latencies.deviceUnloadMs(this.#traits.modelMb(session, cell));
     return this.#savesAfter(session, cell, workMs, copyMs) ? copyMs : 0;
+  }
+
+  /** A site that shares GPUs replies first, and copies the model in the pause that follows. */
+  get #copiesAfterReply(): boolean {
+    return this.#config.gpuSharing === 'managed' && this.#config.schedulerRevision >= 4;
   }
 
   #savesAfter(session: number, cell: number, workMs: number, copyMs: number): boolean {
@@ -196,11 +201,12 @@ export class GpuCosts {
     const { saveShare, saveIdleMs, schedulerRevision } = this.#config;
     this.#idleAt[session] = now + saveIdleMs;
     this.#creditMs[session] = saves ? 0 : this.#creditMs[session]! + saveShare * workMs;
-    this.#writingAt[session] = saves ? now : Number.POSITIVE_INFINITY;
+    const copiedAt = this.#copiesAfterReply ? now + copyMs : now;
+    this.#writingAt[session] = saves ? copiedAt : Number.POSITIVE_INFINITY;
     if (schedulerRevision < 3) return;
     const disk = (this.#diskOfHost[host] ??= new HostDisk());
     disk.advance(now);
-    disk.write(session, saves ? now : now + saveIdleMs + copyMs, this.#writeMs(session));
+    disk.write(session, saves ? copiedAt : now + saveIdleMs + copyMs, this.#writeMs(session));
     this.#disk[session] = disk;
   }
 

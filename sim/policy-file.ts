@@ -173,6 +173,8 @@ const POLICY = z.strictObject({
   executor: pure.optional(),
   target: pure.optional(),
   place: pure.optional(),
+  gpu: pure.optional(),
+  giveWay: pure.optional(),
   hosts: pure.optional(),
   onCell: pure.optional(),
   whileIdle: yesNo.optional(),
@@ -299,7 +301,7 @@ function contradiction(policy: Policy): string | undefined {
   if ((policy.executor ?? policy.target) !== undefined && policy.container !== 'session')
     return "executor and target: they choose among the replicas of kernels, so `container` must be 'session'; use `place` for cells";
   if (policy.place !== undefined && policy.container === 'session')
-    return 'place: it places the containers of single cells; use `target` for kernels';
+    return 'place: it places the containers of single cells; use `target` for kernels, and `gpu` for shared GPUs';
   if (policy.hosts !== undefined && policy.defaults.scaling !== 'predictive')
     return "hosts: it is asked only with defaults.scaling 'predictive'";
   if (policy.defaults.queueOrder === 'policy' && policy.order === undefined)

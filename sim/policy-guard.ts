@@ -1,5 +1,6 @@
 import { NbosError } from '../core/errors.ts';
-import type { Place, Policy } from '../core/policies/policy.ts';
+import type { GpuChoice, Place, Policy } from '../core/policies/policy.ts';
+import { FROM_SHARED, shared } from '../core/policies/shared.ts';
 import { noteForesight } from './foresight.ts';
 import { throwSite } from './policy-stack.ts';
 
@@ -12,7 +13,9 @@ type Pure = (...values: never[]) => unknown;
 const RETURNS: Readonly<
   Record<string, readonly [words: string, fits: (value: unknown) => boolean]>
 > = {
-  order: ['a number', (value) => typeof value === 'number' && !Number.isNaN(value)],
+  order: ['a number', isOrder],
+  giveWay: ['a number', isOrder],
+  gpu: ["one of its offers, 'wait' or undefined", isGpuChoice],
   rate: ['a number above 0', (value) => Number.isFinite(value) && (value as number) > 0],
   state: ['an object', (value) => typeof value === 'object' && value !== null],
   onTimer: [
@@ -48,6 +51,16 @@ export function isPlace(value: unknown): value is Place | 'wait' | undefined {
   return hasIds && Object.keys(others).length === 0;
 }
 
+export function isGpuChoice(value: unknown): value is GpuChoice {
+  if (value === undefined || value === 'wait') return true;
+  const { host, gpu } = (value ?? {}) as Record<string, unknown>;
+  return Number.isInteger(host) && Number.isInteger(gpu);
+}
+
+function isOrder(value: unknown): boolean {
+  return typeof value === 'number' && !Number.isNaN(value);
+}
+
 function isHosts(value: unknown): boolean {
   const range = Array.isArray(value) ? value : [value, value];
   return range.length === 2 && range.every(Number.isInteger) && range[0] <= range[1];
@@ -63,6 +76,11 @@ export function guardPolicy(policy: Policy, where: string): Policy {
   for (const [name, [words, fits]] of Object.entries(RETURNS)) {
     const own = guarded[name] as Pure | undefined;
     if (own === undefined) continue;
+    if (Reflect.get(own, FROM_SHARED) === name) {
+      // The scheduler and the warnings recognise an inherited function by its identity.
+      guarded[name] = Reflect.get(shared, name);
+      continue;
+    }
     guarded[name] = function guardedCall(...values: never[]): unknown {
       let value: unknown;
       try {

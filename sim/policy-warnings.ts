@@ -1,8 +1,38 @@
+import { resolveConfig } from '../core/config/config.ts';
 import type { PartialConfig } from '../core/config/options.ts';
+import { POLICIES } from '../core/policies/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
+import type { Trace } from '../traces/native/trace.ts';
+import { needsWholeGpus } from './chance/gpu-habits.ts';
 
-/** Warns if a policy has an `order` that neither its defaults nor `config` turn on. */
-export function policyWarnings({ name, order, defaults }: Policy, config: PartialConfig): string[] {
-  if (order === undefined || [defaults.queueOrder, config.queueOrder].includes('policy')) return [];
-  return [`order() of policy ${name} is never called. Add queueOrder: 'policy' to its defaults.`];
+/** Warns of each function of the policy's own that the scheduler will not call under `given`. */
+export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Trace): string[] {
+  const config = resolveConfig(policy.defaults, given);
+  const keepsGpus =
+    policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds;
+  const sharesGpus = keepsGpus && config.gpuSharing !== 'none';
+  const isManaged = sharesGpus && config.gpuSharing === 'managed' && config.schedulerRevision >= 4;
+  const hasJobs = trace !== undefined && needsWholeGpus(trace, config);
+  const withoutSharing = isManaged
+    ? hasJobs && ', because batch jobs get whole GPUs unless the trace gives their GPU memory'
+    : '. Extend POLICIES.shared, and keep its gpuSharing, gpuMemory, deviceIds and schedulerRevision';
+  const reasons = {
+    order:
+      ![policy.defaults.queueOrder, config.queueOrder].includes('policy') &&
+      ". Add queueOrder: 'policy' to its defaults",
+    gpu: withoutSharing,
+    giveWay: withoutSharing,
+    executor:
+      sharesGpus && !hasJobs
+        ? ' for a cell that shares a GPU. Choose its host and GPU with gpu()'
+        : config.replicas === 1 && ', because a kernel has only one replica',
+    target: config.hosts === 1 && ', because there is only one host',
+    hosts: config.scaling !== 'predictive' && ". It needs scaling: 'predictive'",
+  };
+  const isOwn = (name: keyof Policy): boolean =>
+    policy[name] !== undefined &&
+    Object.values(POLICIES).every((each) => each[name] !== policy[name]);
+  return Object.entries(reasons)
+    .filter(([name, reason]) => reason && isOwn(name as keyof Policy))
+    .map(([name, reason]) => `${name}() of policy ${policy.name} is never called${reason}.`);
 }

@@ -38,6 +38,12 @@ export interface Run {
   ownRate: number;
   /** the GPU that the cell shares; -1 if it shares none */
   sharedGpu: number;
+  /** the share of that GPU's time that the cell uses when it is alone */
+  load: number;
+  /** the GPU memory that the cell's code takes, with its CUDA context */
+  needMb: number;
+  /** true once idle neighbours have given way for the cell's oversized batch */
+  hasCleared: boolean;
   /** how long its code has waited for the memory of a neighbour's short cell */
   roomWaitMs: number;
   /** the run time that neighbours had added by `rateSince` */
@@ -83,6 +89,9 @@ export function newRun(execution: number): Run {
     rate: 1,
     ownRate: 1,
     sharedGpu: -1,
+    load: 0,
+    needMb: 0,
+    hasCleared: false,
     roomWaitMs: 0,
     slowedMs: 0,
     rateSince: 0,

@@ -1,11 +1,15 @@
-import { occupiedMb, occupies, planHandover, type Step } from '../core/gpus/handover.ts';
+import { contextMbOf } from '../core/gpus/booking.ts';
+import { type Handover, occupiedMb, occupies, planHandover } from '../core/gpus/handover.ts';
 import type { ProcessFacts } from '../core/gpus/kept.ts';
+import { processWith } from '../core/gpus/processes.ts';
 import { gpuHostOf } from '../core/gpus/taking.ts';
-import { processIn, type TrackedProcess } from '../core/state/gpu.ts';
+import { hasCuda, processIn, type TrackedProcess } from '../core/state/gpu.ts';
 import { MAX_DEVICES } from '../core/state/host.ts';
 import type { State } from '../core/state/state.ts';
 import { counted } from '../core/text.ts';
 import { STREAMS, uniform } from './chance/draws.ts';
+import type { GpuHabits } from './chance/gpu-habits.ts';
+import { sharedSpeed } from './chance/gpu-load.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
 import type { Run } from './run.ts';
 
@@ -16,6 +20,7 @@ import type { Run } from './run.ts';
 export class SharedGpus {
   readonly #state: State;
   readonly #traits: SessionTraits;
+  readonly #habits: GpuHabits;
   /** by session: the number of its GPU cells that have completed */
   readonly #cells: Uint32Array;
   /** by session: the highest memory that its host has seen it use */
@@ -25,7 +30,8 @@ export class SharedGpus {
   /** the sessions whose model alone exceeds every GPU of their host */
   readonly #oversized = new Set<number>();
 
-  constructor(state: State, sessions: number, traits: SessionTraits) {
+  constructor(state: State, sessions: number, traits: SessionTraits, habits: GpuHabits) {
+    this.#habits = habits;
     this.#state = state;
     this.#traits = traits;
     this.#cells = new Uint32Array(sessions);
@@ -39,34 +45,50 @@ export class SharedGpus {
     return this.#running.get(key)!;
   }
 
-  /** The speed of each of `cells` cells on one GPU, relative to a cell that is alone. */
-  speedOf(cells: number): number {
+  /** The speed of each of the runs on one GPU, relative to a run that is alone. */
+  speedOf(runs: ReadonlySet<Run>): number {
     const { cellGpuLoad, switchingShare } = this.#state.config;
-    return cells <= 1 ? 1 : Math.min(1, (1 - switchingShare) / (cells * cellGpuLoad));
+    const busy = [...runs].filter(({ load }) => load > 0);
+    if (busy.length <= 1) return 1;
+    // A sum of equal loads would round differently from the product that stored runs used.
+    const total = cellGpuLoad * busy.length || busy.reduce((sum, { load }) => sum + load, 0);
+    return sharedSpeed(total, switchingShare);
+  }
+
+  /** The memory that the run's code takes, apart from an oversized batch. */
+  needMb(run: Run): number {
+    if (this.#habits.leavesGpuUnused(run)) return 0;
+    const { seed, peakShare } = this.#state.config;
+    return this.#memoryMb(
+      run,
+      1 + peakShare * uniform(seed, STREAMS.peak, run.session, run.cell, 0),
+    );
   }
 
   /** The memory of the run's process from the start of the cell's code to its end. */
   peakMb(run: Run): number {
-    const { seed, peakShare } = this.#state.config;
-    const mb = this.#memoryMb(
-      run,
-      1 + peakShare * uniform(seed, STREAMS.peak, run.session, run.cell, 0),
-    );
-    if (!this.#keepsCache(run)) return mb;
-    return Math.max(mb, processIn(this.#state.hosts[run.host]!, run.container)?.keptMb ?? 0);
+    return Math.max(run.needMb, this.#heldMb(run));
   }
 
-  /** As PyTorch does, a process keeps a cell's peak as its cache. Plain sharing is spared that. */
+  #heldMb(run: Run): number {
+    if (!this.#keepsCache(run)) return 0;
+    return processIn(this.#state.hosts[run.host]!, run.container)?.keptMb ?? 0;
+  }
+
+  /** As PyTorch does, a process keeps a cell's peak as its cache. Runs of 0.5.0 had no caches. */
   #keepsCache({ sharedGpu }: Run): boolean {
-    return this.#state.lendsMemory && sharedGpu !== -1;
+    return this.#state.config.schedulerRevision >= 4 && sharedGpu !== -1;
   }
 
   /** A notebook is taken to fit the host's largest GPU, because the trace shows that it ran. */
   #memoryMb({ session, cell, host }: Run, factor: number): number {
-    const { growthCells, gpuContextMb } = this.#state.config;
-    const grown = Math.min(1, (this.#cells[session]! + 1) / growthCells);
+    const { gpuContextMb } = this.#state.config;
+    const grown = Math.min(1, (this.#cells[session]! + 1) / this.#habits.growthCells(session));
     const modelMb = this.#traits.modelMb(session, cell);
-    const mb = gpuContextMb + Math.round(factor * grown * modelMb);
+    const tensorsMb = this.#habits.hasRecordedPeak(session)
+      ? grown * Math.max(0, modelMb - gpuContextMb)
+      : factor * grown * modelMb;
+    const mb = gpuContextMb + Math.round(tensorsMb);
     const { gpus } = this.#state.hosts[host]!;
     const largestMb = gpus.reduce((most, { memoryMb }) => Math.max(most, memoryMb), 0) || Infinity;
     if (modelMb > largestMb) this.#oversized.add(session);
@@ -82,33 +104,46 @@ export class SharedGpus {
 
   /** Whether the run's peak fits beside what its neighbours use, or were promised. */
   fits(run: Run): boolean {
+    const { memoryMb } = this.#state.hosts[run.host]!.gpus[run.sharedGpu]!;
+    return memoryMb === 0 || run.needMb <= this.#heldMb(run) || run.needMb <= this.roomMb(run);
+  }
+
+  /** The memory that neighbours leave to the run. As on a host, a promised context takes none. */
+  roomMb(run: Run): number {
     const { gpus, processes } = this.#state.hosts[run.host]!;
-    const { memoryMb } = gpus[run.sharedGpu]!;
+    const gpu = gpus[run.sharedGpu]!;
     const running = [...this.runsBeside(run)];
-    let mb = this.peakMb(run);
+    let mb = gpu.memoryMb;
     for (const other of processes) {
       if (other.container === run.container || !occupies(other, run.sharedGpu)) continue;
       const theirs = running.find(({ container }) => container === other.container);
-      mb += Math.max(occupiedMb(other), theirs === undefined ? 0 : this.peakMb(theirs));
+      const isOnlyContext =
+        this.#state.lendsMemory && !hasCuda(other) && occupiedMb(other) <= contextMbOf(gpu);
+      mb -= Math.max(isOnlyContext ? 0 : occupiedMb(other), theirs?.needMb ?? 0);
     }
-    return mb <= memoryMb || memoryMb === 0;
+    return mb;
   }
 
-  /** The steps by which idle neighbours make room for the run's peak; undefined if they cannot. */
-  planRoom(run: Run): readonly Step<TrackedProcess>[] | undefined {
-    const host = gpuHostOf(this.#state, this.#state.hosts[run.host]!);
+  /** The steps by which idle neighbours make room for `needMb`, or for as much as they can. */
+  planRoom(run: Run, needMb: number): Omit<Handover<TrackedProcess>, 'blockers'> {
+    const host = this.#state.hosts[run.host]!;
     const running = [...this.runsBeside(run)];
     const processes = host.processes.map((each) => {
       const theirs = running.find(({ container }) => container === each.container);
       return theirs === undefined
         ? each
-        : { ...each, keptMb: Math.max(each.keptMb, this.peakMb(theirs)) };
+        : processWith(each, { keptMb: Math.max(each.keptMb, theirs.needMb) });
     });
     const own = processIn(host, run.container);
-    if (own === undefined) return undefined;
-    const claim = { needMb: this.peakMb(run), spareMb: 0 };
-    const { steps, isShort } = planHandover({ ...host, processes }, own, [run.sharedGpu], claim);
-    return isShort ? undefined : steps.filter(({ of }) => of !== own);
+    if (own === undefined) return { steps: [], isShort: true };
+    const claim = { needMb, spareMb: 0 };
+    const { steps, isShort } = planHandover(
+      gpuHostOf(this.#state, host, processes),
+      own,
+      [run.sharedGpu],
+      claim,
+    );
+    return { steps: steps.filter(({ of }) => of !== own), isShort };
   }
 
   /** Observes the run's memory, and returns the highest that its session has shown so far. */
@@ -121,7 +156,8 @@ export class SharedGpus {
   completed(run: Run, { canPark, canRestart }: ProcessFacts): ProcessFacts {
     const peakMb = this.observe(run);
     const usedMb = Math.max(0, this.#memoryMb(run, 1) - this.#state.config.gpuContextMb);
-    const cacheMb = this.#keepsCache(run) ? this.peakMb(run) - this.#memoryMb(run, 1) : 0;
+    const hasCache = this.#keepsCache(run) && !this.#habits.emptiesCache(run);
+    const cacheMb = hasCache ? this.peakMb(run) - this.#memoryMb(run, 1) : 0;
     this.#cells[run.session]!++;
     return {
       usedMb: usedMb + cacheMb,

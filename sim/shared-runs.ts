@@ -5,6 +5,7 @@ import { Debts } from '../core/gpus/debts.ts';
 import type { Step } from '../core/gpus/handover.ts';
 import { hasCuda, processIn, type TrackedProcess } from '../core/state/gpu.ts';
 import type { State } from '../core/state/state.ts';
+import type { GpuHabits } from './chance/gpu-habits.ts';
 import { KIND, PRIORITY } from './event-kinds.ts';
 import type { GpuCosts } from './gpu-costs.ts';
 import type { EventHeap } from './heap.ts';
@@ -19,6 +20,7 @@ interface Parts {
   readonly state: State;
   readonly heap: EventHeap;
   readonly gpus: SharedGpus;
+  readonly habits: GpuHabits;
   readonly costs: GpuCosts;
   /** computes when the run ends at its present speed, and schedules that event */
   readonly scheduleEnd: (run: Run) => void;
@@ -40,6 +42,13 @@ export class SharedRuns {
     return this.#parts.gpus.warnings();
   }
 
+  /** Sets the load and memory of a run that has just got GPUs. */
+  begin(run: Run): void {
+    run.load = this.#parts.habits.load(run);
+    run.needMb = this.#parts.gpus.needMb(run);
+    run.hasCleared = false;
+  }
+
   /** Leaves the run's end open until its code starts or resumes, at `rateSince`. */
   awaitCode(run: Run, { steps }: GpuPlan): void {
     for (const { kind, of } of steps) {
@@ -56,22 +65,31 @@ export class SharedRuns {
 
   /** Returns the host's reports on the processes that had to give way for the cell's memory. */
   codeStarted(run: Run, now: number): Event[] {
-    const { gpus } = this.#parts;
+    const { gpus, habits, state } = this.#parts;
     // A policy has suspended the cell while its model loaded.
     if (run.endAt <= now) return [];
-    const isResumed = run.doneMs > 0 || (this.#parts.state.lendsMemory && now > run.startAt);
+    const isResumed = run.doneMs > 0 || (state.lendsMemory && now > run.startAt);
     if (!isResumed && !gpus.fits(run)) return this.#askForRoom(run, now);
+    if (!isResumed && habits.isOversized(run)) {
+      // The batch grows by many allocations, and a host cannot tell that the last one will fail.
+      const steps = state.lendsMemory && !run.hasCleared ? gpus.planRoom(run, Infinity).steps : [];
+      run.hasCleared = true;
+      if (steps.length > 0) return this.#giveWay(run, steps, now);
+      run.needMb = Math.max(run.needMb, gpus.roomMb(run));
+      this.#debts.ranOutOfMemory(run.session);
+    }
     gpus.runsBeside(run).add(run);
     this.#setSpeeds(run, now);
-    if (run.endAt > now + OBSERVE_MS) this.#push(now + OBSERVE_MS, KIND.observed, run);
+    if (run.needMb > 0 && run.endAt > now + OBSERVE_MS)
+      this.#push(now + OBSERVE_MS, KIND.observed, run);
     return [];
   }
 
   /** As a host does for a failed allocation: idle neighbours give way, or a short cell ends. */
   #askForRoom(run: Run, now: number): Event[] {
     const { gpus, state } = this.#parts;
-    const steps = state.lendsMemory ? gpus.planRoom(run) : undefined;
-    if (steps?.length) return this.#giveWay(run, steps, now);
+    const plan = state.lendsMemory ? gpus.planRoom(run, run.needMb) : undefined;
+    if (plan?.steps.length && !plan.isShort) return this.#giveWay(run, plan.steps, now);
     const mayWait =
       state.lendsMemory &&
       run.roomWaitMs < SHORT_CELL_MS &&
@@ -143,12 +161,14 @@ export class SharedRuns {
   }
 
   #reportOn(run: Run, at: number): Event {
-    const { gpus, costs } = this.#parts;
+    const { gpus, costs, habits } = this.#parts;
     const kept = {
       state: 'resident',
       cards: [run.sharedGpu],
       keptMb: gpus.peakMb(run),
       peakMb: gpus.observe(run),
+      load: run.load,
+      isInChildren: habits.runsScripts(run.session) || undefined,
       canPark: costs.canPark(run.session),
       canRestart: costs.canRestart(run.session),
     } as const;
@@ -185,10 +205,11 @@ export class SharedRuns {
   #setSpeeds(changed: Run, now: number): void {
     const { gpus, scheduleEnd } = this.#parts;
     const runs = gpus.runsBeside(changed);
+    const speed = gpus.speedOf(runs);
     for (const run of runs) {
       if (now >= run.endAt) continue;
       progress(run, now);
-      run.rate = run.ownRate * gpus.speedOf(runs.size);
+      run.rate = run.ownRate * speed;
       scheduleEnd(run);
     }
   }

@@ -85,7 +85,7 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
   const notes = new NoteList();
   const trace = fitToCluster(options.trace, policy, config, notes);
   const warnings = overloadWarnings(trace, policy, config, notes.list());
-  warnings.push(...policyWarnings(policy, config));
+  warnings.push(...policyWarnings(policy, config, trace));
   for (const warning of warnings) options.onWarning?.(warning);
   const oracle = oracleOf(trace);
   const traceEndMs = traceEndOf(trace, oracle, config);

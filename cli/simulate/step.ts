@@ -1,9 +1,17 @@
 import { readSync, writeSync } from 'node:fs';
 import { NbosError } from '../../core/errors.ts';
-import type { CellOutcome, HostView, Place, Policy } from '../../core/policies/policy.ts';
+import type {
+  CellOutcome,
+  ClusterView,
+  GpuChoice,
+  GpuOffer,
+  HostView,
+  Place,
+  Policy,
+} from '../../core/policies/policy.ts';
 import { noteForesight } from '../../sim/foresight.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
-import { isPlace } from '../../sim/policy-guard.ts';
+import { isGpuChoice, isPlace } from '../../sim/policy-guard.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { type Arguments, demandedText } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
@@ -14,48 +22,64 @@ const MOST_WAITING = 100;
 const MOST_ANSWER_BYTES = 4096;
 const ANSWERS =
   'Answer each step with one line: {"host":0}, {"host":0,"gpus":[1]}, "wait" or null.';
+const GPU_ANSWERS = 'Answer each step with one line: {"host":0,"gpu":1}, "wait" or null.';
 
 /** `nbos step`: a simulation in which another program places the cells, through JSON lines. */
 export async function stepThrough(given: Arguments): Promise<void> {
   // Let Ctrl-C and SIGTERM kill the process at once. Our handlers could not run during the blocking
   // reads of stdin, and this command has no files to clean up.
   for (const signal of ['SIGINT', 'SIGTERM']) process.removeAllListeners(signal);
-  const { policy: base } = await resolvePolicy(demandedText(given, 'policy'));
-  if (base.container === 'session')
-    throw new NbosError(
-      'usage',
-      `--policy: ${base.name} places kernels, not cells`,
-      'Choose a policy such as batch-fcfs or lcp.',
-    );
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
   const { trace, notes, recordedOn } = await loadSource(given, source);
   printImportNotes(given, notes);
+  const { policy: base } = await resolvePolicy(
+    demandedText(given, 'policy'),
+    recordedOn,
+    ...layers,
+  );
+  const sharesGpus = base.container === 'session';
+  if (sharesGpus && configFor(base, recordedOn, ...layers).gpuSharing !== 'managed')
+    throw new NbosError(
+      'usage',
+      `--policy: ${base.name} places kernels, not cells`,
+      'Choose a policy such as shared, batch-fcfs or lcp.',
+    );
   const completed: CellOutcome[] = [];
   const input = inputLines();
   let step = 0;
+  const ask = (type: string, question: object, view: ClusterView): string | undefined => {
+    const { nowMs, hosts, running, waiting } = view;
+    send({
+      type,
+      step: ++step,
+      nowMs,
+      ...question,
+      hosts,
+      running,
+      waiting: waiting.slice(0, MOST_WAITING),
+      waitingCount: waiting.length,
+      completed: completed.splice(0),
+    });
+    return input.next().value;
+  };
+  const place: Policy['place'] = (offered, cell, view) => {
+    const line = ask('place', { cell, offered: offered.map(({ id }) => id) }, view);
+    const answer = parseAnswer(line, step, isPlace, ANSWERS);
+    if (typeof answer === 'object') checkPlace(answer, offered, cell.gpuMillis, step);
+    return answer;
+  };
+  const gpu: Policy['gpu'] = (offers, cell, view, state) => {
+    const answer = parseAnswer(ask('gpu', { cell, offers }, view), step, isGpuChoice, GPU_ANSWERS);
+    checkGpu(answer, offers, step);
+    return answer ?? base.gpu?.(offers, cell, view, state);
+  };
   const policy: Policy = {
     ...base,
+    ...(sharesGpus ? { gpu } : { place }),
     onCell(cell, state, options) {
       completed.push(cell);
       base.onCell?.(cell, state, options);
-    },
-    place(offered, cell, { nowMs, hosts, running, waiting }) {
-      send({
-        type: 'place',
-        step: ++step,
-        nowMs,
-        cell,
-        offered: offered.map(({ id }) => id),
-        hosts,
-        running,
-        waiting: waiting.slice(0, MOST_WAITING),
-        waitingCount: waiting.length,
-        completed: completed.splice(0),
-      });
-      const answer = parseAnswer(input.next().value, step);
-      if (typeof answer === 'object') checkPlace(answer, offered, cell.gpuMillis, step);
-      return answer;
     },
   };
   const config = configFor(policy, recordedOn, ...layers);
@@ -64,18 +88,31 @@ export async function stepThrough(given: Arguments): Promise<void> {
   send({ type: 'done', completed, summary: result.summary, warnings: result.warnings });
 }
 
-function parseAnswer(
+function parseAnswer<Answer>(
   line: string | undefined,
   step: number,
-): ReturnType<Required<Policy>['place']> {
+  isValid: (value: unknown) => value is Answer,
+  hint: string,
+): Answer {
   try {
     const answer: unknown = JSON.parse(line ?? '') ?? undefined;
-    if (isPlace(answer)) return answer;
+    if (isValid(answer)) return answer;
   } catch {
     // Invalid JSON is reported like any other invalid answer.
   }
   const found = line === undefined ? 'the end of the input' : `'${line.slice(0, 80)}'`;
-  throw new NbosError('policy-failed', `step ${step}: found ${found}`, ANSWERS);
+  throw new NbosError('policy-failed', `step ${step}: found ${found}`, hint);
+}
+
+function checkGpu(answer: GpuChoice, offers: readonly GpuOffer[], step: number): void {
+  if (typeof answer !== 'object') return;
+  if (offers.some(({ host, gpu }) => host === answer.host && gpu === answer.gpu)) return;
+  const valid = offers.map(({ host, gpu }) => JSON.stringify({ host, gpu }));
+  throw new NbosError(
+    'policy-failed',
+    `step ${step}: the answer names GPU ${answer.gpu} of host ${answer.host}, which was not offered`,
+    `Answer with ${valid.join(', ')}, "wait" or null.`,
+  );
 }
 
 /**

@@ -2,8 +2,9 @@ import { NbosError } from '../errors.ts';
 import { startEstimateMs } from '../gpus/own-gpu.ts';
 import { admitsExecution } from '../hosts/admission.ts';
 import { ahead } from '../policies/ahead.ts';
-import type { TargetRequest } from '../policies/views.ts';
-import { delayOf, type Execution } from '../state/execution.ts';
+import { shared } from '../policies/shared.ts';
+import type { GpuOffer, GpuRequest, TargetRequest } from '../policies/views.ts';
+import { delayOf, type Execution, STEP } from '../state/execution.ts';
 import { freeShares, type Host } from '../state/host.ts';
 import type { Session } from '../state/session.ts';
 import { type State, viewOf } from '../state/state.ts';
@@ -93,6 +94,27 @@ export function askPlace(
   );
 }
 
+/** Asks the policy which shared GPU the cell gets. Returns an index of `offers`, or 'wait'. */
+export function askGpu(
+  state: State,
+  offers: readonly GpuOffer[],
+  cell: GpuRequest,
+): number | 'wait' {
+  const { gpu, name } = state.policy;
+  // The policy may sort its list in place.
+  const chosen =
+    gpu?.([...offers], cell, clusterView(state, gpu), state.policyState) ??
+    shared.gpu(offers, cell);
+  if (chosen === 'wait') return chosen;
+  const at = offers.findIndex((each) => each.host === chosen.host && each.gpu === chosen.gpu);
+  if (at !== -1) return at;
+  throw new NbosError(
+    'policy-failed',
+    `gpu() of policy ${name} chose GPU ${chosen.gpu} of host ${chosen.host}, which was not offered`,
+    "Return one of the offers that it is given, 'wait' or undefined.",
+  );
+}
+
 function placeIn(state: State, name: string, ids: readonly number[], chosen: number): number {
   const at = ids.indexOf(chosen);
   if (at !== -1) return at;
@@ -113,13 +135,14 @@ export function askHosts(state: State): readonly [least: number, most: number] |
 export function tellOutcome(state: State, execution: Execution): void {
   const { onCell } = state.policy;
   if (onCell === undefined) return;
-  const { session, cell, need, reason, idleMs } = execution;
+  const { session, cell, need, reason, idleMs, steps, slowedMs } = execution;
   const outcome = {
     session,
     cell,
     gpuMillis: need.gpuMillis,
     delayMs: delayOf(execution),
     ownDelayMs: Math.max(0, -idleMs),
+    lostMs: steps.reduce((sum, ms) => sum + ms, slowedMs - steps[STEP.run]!),
     reason,
     idleMs: Math.max(0, idleMs),
     isFirst: state.sessions[session]!.executed === 1,

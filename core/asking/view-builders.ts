@@ -148,6 +148,7 @@ function copyHost(host: HostView, type: HostType): HostView {
     idleCpuMillis: host.idleCpuMillis,
     idleMemoryMb: host.idleMemoryMb,
     idleVramMb: host.idleVramMb,
+    gpus: host.gpus,
     subscriptionRatio: host.subscriptionRatio,
     replicas: host.replicas,
     prewarmed: host.prewarmed,

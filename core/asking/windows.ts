@@ -1,9 +1,10 @@
 import type { HostType } from '../config/options.ts';
 import { warmGpuMillis } from '../gpus/between-cells.ts';
 import { usedMbOf } from '../gpus/processes.ts';
+import { freeMbOf, gpuView } from '../gpus/views.ts';
 import { ratioWith } from '../hosts/subscription.ts';
-import type { ExecutorView, NotebookView } from '../policies/views.ts';
-import { processIn, type TrackedProcess } from '../state/gpu.ts';
+import type { ExecutorView, GpuView, NotebookView } from '../policies/views.ts';
+import { isShareable, processIn, type TrackedProcess } from '../state/gpu.ts';
 import { freeShares, type Host } from '../state/host.ts';
 import { ZERO } from '../state/resources.ts';
 import type { Session } from '../state/session.ts';
@@ -76,7 +77,13 @@ export class HostWindow implements ExecutorView {
     return this.host.idle.memoryMb;
   }
   get idleVramMb(): number {
-    return this.host.idle.vramMb;
+    const { host } = this;
+    if (!this.schedulerState.sharesGpus || !host.gpus.some(isShareable)) return host.idle.vramMb;
+    return host.gpus.reduce((sum, _, gpu) => sum + freeMbOf(host, gpu), 0);
+  }
+  get gpus(): GpuView[] {
+    const { schedulerState: state, host } = this;
+    return state.sharesGpus ? host.gpus.map((_, gpu) => gpuView(state, host, gpu)) : [];
   }
   get replicas(): number {
     return this.host.containers.length;

@@ -3,6 +3,8 @@ import { holdGpus } from '../gpus/stuck.ts';
 import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
+import { candidatesOfCell } from '../sharing/candidates.ts';
+import { isBackingOff, isUnaffected } from '../sharing/retries.ts';
 import { rebookCells } from '../sharing/review.ts';
 import { type Execution, enterStep } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
@@ -42,6 +44,7 @@ export function startCells(state: State): void {
     if (state.lendsMemory) rebookCells(state, state.hosts[hosts[at]!]!);
     if (!state.isFairShare) endVainReservation(state, state.hosts[hosts[at]!]!);
   }
+  if (state.crowds.size > 0) state.crowds.clear();
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // Update reservations first, because a reservation that ends frees its host for the queue.
   if (hasRoom && !state.isFairShare) reserveForOldest(state, hosts);
@@ -49,7 +52,7 @@ export function startCells(state: State): void {
   while (hosts.length > 0) hosts.pop();
   marks.moves = false;
   if (hasRoom && state.reservations > 0) serveReserved(state);
-  if (hasRoom && state.lendsMemory && state.reservedGpus > 0) serveOnReservedGpus(state);
+  if (hasRoom && state.lendsMemory && state.reservedGpus > 0) serveOnReservedGpus(state, only);
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
     startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only);
@@ -195,6 +198,11 @@ function serveQueue(state: State, host: Host | null, before: Execution | null): 
   state.queue.pass(
     (group) => mayServe(state, group, host),
     (execution, group) => {
+      if (
+        !state.config.strictOrder &&
+        (isBackingOff(state, execution) || isOutOfReach(state, execution, host))
+      )
+        return 'blocked-self';
       const outcome = serve(state, execution, state.config.strictOrder ? null : host, group);
       if (outcome === 'served') stopWaiting(state, execution);
       return outcome;
@@ -202,6 +210,17 @@ function serveQueue(state: State, host: Host | null, before: Execution | null): 
     state.config.strictOrder,
     before,
   );
+}
+
+/** Whether the one host that has changed has no replica of the cell's kernel, and can get none. */
+function isOutOfReach(state: State, execution: Execution, host: Host | null): boolean {
+  if (host === null || !state.sharesGpus || !isUnaffected(state, execution, [host.id]))
+    return false;
+  if (execution.isDeferred) return true;
+  if (!state.policy.migrates || execution.need.gpuMillis > host.idle.gpuMillis) return true;
+  // A cell migrates at most once, as long as its kernel has a GPU to share.
+  if (execution.migrations === 0 || !sharesGpu(state, execution)) return false;
+  return candidatesOfCell(state, execution).length > 0;
 }
 
 function mayServe(state: State, { need, isGang }: WaitClass, host: Host | null): boolean {
@@ -220,8 +239,9 @@ function serveReserved(state: State): void {
 }
 
 /** The same for reserved GPUs. A cell's rank may have fallen while others were suspended for it. */
-function serveOnReservedGpus(state: State): void {
+function serveOnReservedGpus(state: State, only: Host | null): void {
   const ids = state.up.flatMap((id) => state.hosts[id]!.gpus.map((gpu) => gpu.reservedFor));
   for (const execution of state.queue.select(({ id }) => ids.includes(id)))
-    if (serve(state, execution, null) === 'served') stopWaiting(state, execution);
+    if (!isOutOfReach(state, execution, only) && serve(state, execution, null) === 'served')
+      stopWaiting(state, execution);
 }

@@ -31,6 +31,9 @@ export const BEFORE_THESE_OPTIONS: PartialConfig = {
   idleBufferHosts: 0,
   modelSizesFrom: 'options',
   sharedLinks: false,
+  oversizedShare: 0,
+  scriptShare: 0,
+  stayingShare: 0,
   schedulerRevision: 1,
 };
 

@@ -39,16 +39,40 @@ export const GPU_OPTIONS = inGroup('cards', {
     fraction: true,
     max: 100,
     source: 'guess',
-    meaning: 'during a cell, that memory is higher by a random share between 0 and this',
+    meaning:
+      'during a cell, that memory is higher by a random share between 0 and this, unless the trace gives the peak',
   },
-  cellGpuLoad: {
-    default: 1,
+  oversizedShare: {
+    default: 0.005,
     fraction: true,
-    min: 0.001,
     max: 1,
     source: 'guess',
     meaning:
-      "share of a GPU's time that one cell uses; cells slow each other once their sum exceeds 1",
+      'share of the short cells on a shared GPU that fill it with an oversized batch, unless the trace gives the peak',
+  },
+  scriptShare: {
+    default: 0.1,
+    fraction: true,
+    max: 1,
+    source: 'guess',
+    meaning:
+      'share of the sessions that use a shared GPU only through scripts, unless the trace gives the peak',
+  },
+  stayingShare: {
+    default: 0.7,
+    fraction: true,
+    max: 1,
+    source: 'guess',
+    meaning:
+      'share of the sessions that never leave a shared GPU by choice, because of an untested import or an autograd graph',
+  },
+  cellGpuLoad: {
+    default: 0,
+    fraction: true,
+    max: 1,
+    source: 'measured',
+    meaning:
+      "share of a GPU's time that every cell uses; 0: the cell's gpu_utilization_pct, or else a draw from measured trainings",
   },
   switchingShare: {
     default: 0.1,

@@ -1,10 +1,12 @@
 import { suspend } from '../cells/suspension.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { candidatesOfCell } from '../sharing/candidates.ts';
+import { isUnaffected } from '../sharing/retries.ts';
 import type { Execution } from '../state/execution.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
+import { awaitsTurnTimer } from './ranks.ts';
 import { Reservations } from './reservations.ts';
 import { preemptionForMemory } from './shared-gpu.ts';
 import { mostMbOf } from './victims.ts';
@@ -16,7 +18,8 @@ const MAX_CLAIMANTS = 64;
 /**
  * Preemption under fair sharing. In queue order, each waiting cell reserves the GPUs that it can
  * have soonest, and suspends the cells in its way. Every pass starts afresh, so that no reservation
- * goes stale. Only a cell for which a suspension is under way keeps what it has reserved.
+ * goes stale. A cell keeps what it has reserved only while a suspension is under way for it, or
+ * while it `canAwaitTimer`.
  */
 export function makeWay(state: State): void {
   if (state.queue.size + state.reservedGpus === 0 || !state.config.deviceIds) return;
@@ -27,7 +30,13 @@ export function makeWay(state: State): void {
   let mayAwait = true;
   for (const cell of waiting.slice(0, MAX_CLAIMANTS)) {
     if (reservations.served.has(cell) || cell.isOverQuota || isHeldBack(state, cell)) continue;
-    const candidates = sharesGpu(state, cell) ? candidatesOfCell(state, cell) : [];
+    if (cell.isDeferred) continue;
+    const shares = sharesGpu(state, cell);
+    if (shares && canAwaitTimer(state, cell)) {
+      reservations.renew(cell);
+      continue;
+    }
+    const candidates = shares ? candidatesOfCell(state, cell) : [];
     const isWhole = candidates.length === 0;
     const least = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
     const open = candidates.filter(({ host }) => !reservations.hosts.has(host));
@@ -41,6 +50,14 @@ export function makeWay(state: State): void {
       if (victim.state === 'running') suspend(state, victim, mostMbOf(state, victim, cell));
   }
   reservations.apply();
+}
+
+/** Whether the search for a sharing cell's victims can wait for the next timer for turns. */
+function canAwaitTimer(state: State, cell: Execution): boolean {
+  if (awaitsTurnTimer(state, cell)) return true;
+  const changed = state.marks.sharedGpus;
+  if (!state.turnTimerArmed || cell.waitingSince === state.now) return false;
+  return changed.length > 0 && isUnaffected(state, cell, changed);
 }
 
 /** A suspended cell that was just taken over from another scheduler cannot resume yet. */

@@ -65,8 +65,9 @@ export function rankCells(state: State): void {
   let suspended: Map<number, number> | undefined;
   const weights = contenders!.totalWeight();
   for (const execution of active) {
-    const share = shareOfCell(state, execution);
     const turn = execution.turn!;
+    if (!turn.isJob && awaitsTurnTimer(state, execution)) continue;
+    const share = shareOfCell(state, execution);
     const dueGpuMillis = (totals.provisionedGpuMillis * share.weight) / weights;
     hasJobs ||= turn.isJob === true;
     const pilesUp =
@@ -81,6 +82,16 @@ export function rankCells(state: State): void {
   }
   if (hasJobs) rankJobs(state, [...active]);
   state.queue.sortAgain();
+}
+
+/**
+ * Whether the cell's rank and victims are reviewed only when the timer for turns fires, every few
+ * seconds. That holds once it has waited a time slice, so that a long queue costs little per event.
+ */
+export function awaitsTurnTimer(state: State, { turn, waitingSince }: Execution): boolean {
+  if (!state.lendsMemory || !state.turnTimerArmed || waitingSince === -1) return false;
+  const hasUserActed = turn!.interrupt !== 'none' || turn!.prompt !== undefined;
+  return !hasUserActed && state.now - waitingSince > state.config.timeSliceMs;
 }
 
 /** The number of each user's suspended cells, without jobs and background cells. */

@@ -17,6 +17,8 @@ export class Reservations {
   readonly affectedHosts = new Set<Host>();
   /** The cells for which a suspension is under way. They keep their reservations. */
   readonly served = new Set<Execution>();
+  /** The GPUs that the previous pass reserved, by the id of the cell. */
+  readonly #earlier = new Map<number, { host: Host; gpu: Gpu }[]>();
   readonly #state: State;
   readonly #waiting: readonly Execution[];
 
@@ -27,11 +29,16 @@ export class Reservations {
       for (const id of cell.reserved)
         if (this.#beingFreed(id) !== 0) this.#keep(cell, state.hosts[id]!);
     if (!state.lendsMemory || state.reservedGpus === 0) return;
-    for (const host of state.up.map((id) => state.hosts[id]!))
+    for (const host of state.up.map((id) => state.hosts[id]!)) {
+      for (const gpu of host.gpus) {
+        const { reservedFor: id } = gpu;
+        if (id !== -1) this.#earlier.set(id, [...(this.#earlier.get(id) ?? []), { host, gpu }]);
+      }
       for (const gpu of devicesIn(this.#beingFreed(host.id))) {
         const cell = waiting.find(({ id }) => id === host.gpus[gpu]!.reservedFor);
         if (cell !== undefined) this.#keep(cell, host);
       }
+    }
   }
 
   /** The host's GPUs whose cells are being suspended, as a bit set. */
@@ -47,6 +54,15 @@ export class Reservations {
     this.affectedHosts.add(host);
     if (host.reservedFor === cell.id) this.hosts.set(host, cell);
     for (const gpu of host.gpus) if (gpu.reservedFor === cell.id) this.gpus.set(gpu, cell);
+  }
+
+  /** Keeps the GPUs that the previous pass reserved for the cell, unless another has taken them. */
+  renew(cell: Execution): void {
+    for (const { host, gpu } of this.#earlier.get(cell.id) ?? []) {
+      if (this.gpus.has(gpu)) continue;
+      this.gpus.set(gpu, cell);
+      this.affectedHosts.add(host);
+    }
   }
 
   add(cell: Execution, { host, gpus, victims }: Preemption, isWhole: boolean): void {

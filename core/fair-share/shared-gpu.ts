@@ -26,14 +26,16 @@ export function preemptionForMemory(
   taken: ReadonlyMap<Gpu, Execution>,
   least: Consent,
 ): Preemption | undefined {
-  const mayMove = leaveAt(state, claimant, candidates) <= state.now;
   const overflows = overflowsAt(state, claimant, candidates);
+  if (overflows.every((at = 0) => at > state.now)) return undefined;
+  const mayMove = leaveAt(state, claimant, candidates) <= state.now;
   const possible = candidates
     .filter((_, index) => (overflows[index] ?? 0) <= state.now)
     .filter(({ host, gpu, isMove }) => !taken.has(host.gpus[gpu]!) && (mayMove || !isMove))
     .flatMap((candidate) => {
+      const { host, gpu, isMove } = candidate;
       const found = victimsOn(state, claimant, candidate, least);
-      return found === undefined ? [] : { ...candidate, ...found, gpus: 1 << candidate.gpu };
+      return found === undefined ? [] : { host, gpu, isMove, gpus: 1 << gpu, ...found };
     });
   return leastBy(possible, ({ host, gpu, isMove, victims, isDue }) => [
     Number(!isDue),
@@ -71,7 +73,7 @@ function fitsWithout(
   victims: readonly Execution[],
 ): boolean {
   const processes = processesWithout(state, candidate.host, victims);
-  const host = { ...gpuHostOf(state, candidate.host), processes };
+  const host = gpuHostOf(state, candidate.host, processes);
   const plan = planHandover(
     host,
     candidate.proc,

@@ -1,6 +1,7 @@
 import { stoodStillMs } from '../cells/suspension.ts';
 import { gpusFor } from '../gpus/choice.ts';
 import { roomToSuspendMb } from '../gpus/parking.ts';
+import { processWith } from '../gpus/processes.ts';
 import { isOffGpu } from '../sharing/candidates.ts';
 import type { Execution } from '../state/execution.ts';
 import { isOnGpu, processIn, type TrackedProcess } from '../state/gpu.ts';
@@ -223,12 +224,11 @@ export function processesWithout(
 ): TrackedProcess[] {
   return host.processes.map((each) =>
     victims.some(({ container }) => container === each.container)
-      ? {
-          ...each,
+      ? processWith(each, {
           state: 'parked',
           claim: undefined,
           canRestart: each.canRestart && !state.lendsMemory,
-        }
+        })
       : each,
   );
 }

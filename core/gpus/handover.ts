@@ -1,3 +1,4 @@
+import { shared } from '../policies/shared.ts';
 import {
   type GpuMemory,
   type GpuProcess,
@@ -7,7 +8,7 @@ import {
   type MemoryClaim,
 } from '../state/gpu.ts';
 import { contextMbOf } from './booking.ts';
-import { byEndOrder, displacedBy, wayOut } from './giving-way.ts';
+import { byLoss, displacedBy, wayOut } from './giving-way.ts';
 
 /**
  * Plans the handover of GPUs to a cell. The scheduler calls `planHandover` with its own records and
@@ -45,6 +46,8 @@ export interface GpuHost<P> {
   readonly parkedBudgetMb: number;
   /** whether a parked process can be restored on other GPUs */
   readonly parkedMoves: boolean;
+  /** sorts the processes that could give way on a shared GPU; by default the longest idle first */
+  readonly order?: ((a: P, b: P) => number) | undefined;
   /** replaces `demandOf` where a run of an earlier revision is repeated */
   readonly demandOf?: typeof demandOf | undefined;
 }
@@ -60,7 +63,7 @@ export interface Demand {
 }
 
 function demandOf(
-  { gpus }: GpuHost<GpuProcess>,
+  { gpus }: Pick<GpuHost<GpuProcess>, 'gpus' | 'processes'>,
   own: GpuProcess,
   gpu: number,
   { needMb, spareMb }: MemoryClaim,
@@ -87,7 +90,7 @@ export interface Handover<P> {
 /**
  * Returns the steps that let a cell of the process `own` start on the GPUs `cards`. Without a
  * `claim`, all other processes must leave those GPUs. With one, the cell shares the first GPU, and
- * idle processes give way only until the claim fits: by the cheapest step, the longest idle first.
+ * idle processes give way only until the claim fits: by the cheapest step, in the host's order.
  */
 export function planHandover<P extends GpuProcess>(
   host: GpuHost<P>,
@@ -164,14 +167,14 @@ class Plan<P extends GpuProcess> {
     );
     let freeMb = roomMb(host, gpu, this.#own);
     if (freeMb >= wantedMb) return;
-    const others = this.#remainingOn(gpu).sort((a, b) => a.turn - b.turn);
+    const others = this.#remainingOn(gpu).sort(host.order ?? shared.giveWay);
     for (const other of others) if (freeMb < wantedMb) freeMb += this.#trim(other);
     const restMb = (other: P): number => occupiedMb(other) - this.#trimmedMb(other);
     const budgetMb = host.parkedBudgetMb - this.#swapReserveMb();
     for (const other of others)
       if (freeMb < wantedMb && this.#evict(other, budgetMb, false)) freeMb += restMb(other);
     // A healthy process ends only for memory that the cell is known to need.
-    for (const other of others.sort(byEndOrder))
+    for (const other of others.sort(byLoss))
       if (freeMb < neededMb && !this.#leaves(other) && this.#evict(other, budgetMb, true))
         freeMb += restMb(other);
     if (freeMb >= neededMb) return;

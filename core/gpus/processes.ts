@@ -41,7 +41,14 @@ export function newProcess(container: number, session: number): TrackedProcess {
     isWorking: undefined,
     charged: 0,
     askedToLeaveAt: -1,
+    claimedAt: undefined,
+    grewAt: undefined,
   };
+}
+
+/** A changed copy, for planning. A spread would give V8 a new hidden class, and slow every reader. */
+export function processWith(proc: TrackedProcess, change: Partial<TrackedProcess>): TrackedProcess {
+  return Object.assign(newProcess(proc.container, proc.session), proc, change);
 }
 
 export function setGpus(proc: TrackedProcess, gpus: readonly number[]): void {
@@ -123,7 +130,9 @@ export function agreesWithState(state: State, container: number, kept: KeptGpus 
   if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
   const use = state.sessions[known.session]!.gpuUse;
   const knowsNeed = state.lendsMemory
-    ? use?.neededMb === neededMbOf(kept) && proc?.cacheMb === kept.cacheMb
+    ? use?.neededMb === neededMbOf(kept) &&
+      proc?.cacheMb === kept.cacheMb &&
+      (kept.load ?? use.load) === use.load
     : use?.peakMb === peakMbOf(kept);
   if (state.sharesGpus && (!knowsNeed || proc?.isWorking !== kept.isWorking)) return false;
   return (

@@ -30,7 +30,7 @@ function isGrowing({ peakMb, earlierPeakMb }: GpuUse): boolean {
 }
 
 export function demandByPeak(
-  { gpus, processes }: GpuHost<GpuProcess>,
+  { gpus, processes }: Pick<GpuHost<GpuProcess>, 'gpus' | 'processes'>,
   own: GpuProcess,
   gpu: number,
   claim: MemoryClaim,

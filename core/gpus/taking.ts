@@ -7,11 +7,12 @@ import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { bookingOf } from './booking.ts';
 import { gpusFor } from './choice.ts';
-import { type GpuHost, type Handover, planHandover, type Step } from './handover.ts';
+import { type GpuHost, type Handover, occupies, planHandover, type Step } from './handover.ts';
 import { parkedBudgetMb } from './parking.ts';
 import { endProcess, newProcess, setGpus } from './processes.ts';
 import { demandByPeak } from './revision3.ts';
 import { holdGpus } from './stuck.ts';
+import { orderOf } from './views.ts';
 
 // Plans which processes must leave the GPUs of a cell that starts or resumes, and updates the
 // scheduler's records as if they had already left.
@@ -26,7 +27,10 @@ export function takeGpus(state: State, host: Host, execution: Execution): GpuPla
   const own = processIn(host, execution.container);
   const hasMore = own !== undefined && own.devices !== devicesOf(execution);
   const plan = enterRun(state, host, own, execution);
-  if (state.sharesGpus) markSharedGpus(state, host.id);
+  if (state.sharesGpus) {
+    markSharedGpus(state, host.id);
+    state.crowds.delete(host);
+  }
   // Recompute now which GPUs processes cannot give up, because the next cell may start in the same
   // pass. Parking has used host memory, so another process may no longer be parkable.
   if (hasMore || plan.steps.some(({ of }) => of !== execution.session)) {
@@ -58,6 +62,10 @@ function enterRun(
   const cards = devicesIn(stays && hasCuda(own) ? own.devices : leased);
   const view = gpuHostOf(state, host);
   const { claim } = execution;
+  if (claim !== undefined && view.order !== undefined) {
+    const neighbours = host.processes.filter((each) => each !== own && occupies(each, cards[0]!));
+    execution.givingWay = neighbours.sort(view.order).map((each) => each.session);
+  }
   // Plain sharing evicts no process. For a fixed fraction of a GPU, only the host's agent checks
   // whether the cell's memory fits beside the other processes.
   const isUnchecked = claim ? state.config.gpuSharing === 'plain' : need.gpuMillis < 1000;
@@ -72,11 +80,22 @@ function enterRun(
 }
 
 /** The host as `planHandover` needs it. */
-export function gpuHostOf(state: State, host: Host): GpuHost<TrackedProcess> {
-  const { gpus, processes } = host;
+export function gpuHostOf(
+  state: State,
+  host: Host,
+  processes: readonly TrackedProcess[] = host.processes,
+): GpuHost<TrackedProcess> {
+  const { gpus } = host;
   const { parkedMoves } = state.config;
   const demandOf = state.lendsMemory ? undefined : demandByPeak;
-  return { gpus, processes, parkedBudgetMb: parkedBudgetMb(state, host), parkedMoves, demandOf };
+  return {
+    gpus,
+    processes,
+    parkedBudgetMb: parkedBudgetMb(state, host),
+    parkedMoves,
+    demandOf,
+    order: orderOf(state),
+  };
 }
 
 /** Changes the records of the host's processes as the handover will change the processes. */

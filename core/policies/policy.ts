@@ -4,8 +4,11 @@ import type {
   ClusterView,
   ExecutionView,
   ExecutorView,
+  GpuOffer,
+  GpuRequest,
   HostView,
   PolicyOptions,
+  ProcessView,
   RateView,
   TargetRequest,
 } from './views.ts';
@@ -139,6 +142,18 @@ export interface PolicyParts {
     state: PolicyState,
   ) => Place | 'wait' | undefined;
   /**
+   * Chooses among the shared GPUs on which a cell could start now, by returning one of the offers.
+   * 'wait' keeps the cell in the queue; undefined leaves the choice to the policy `shared`.
+   */
+  readonly gpu?: (
+    offers: readonly GpuOffer[],
+    cell: GpuRequest,
+    view: ClusterView,
+    state: PolicyState,
+  ) => GpuChoice;
+  /** Comparator for the idle processes on a shared GPU: negative if `a` should give way first. */
+  readonly giveWay?: (a: ProcessView, b: ProcessView, state: PolicyState) => number;
+  /**
    * Returns the wanted number of hosts, or a minimum and maximum. Used only with predictive
    * scaling, and called at every scaling round and whenever an idle host gets work.
    */
@@ -180,6 +195,9 @@ export interface Place {
    */
   readonly gpus?: readonly number[];
 }
+
+/** The result of a policy's `gpu` hook. */
+export type GpuChoice = Pick<GpuOffer, 'host' | 'gpu'> | 'wait' | undefined;
 
 /** A policy's private state. It must be plain JSON data, because snapshots include it. */
 export type PolicyState = Record<string, unknown>;

@@ -1,11 +1,69 @@
 // The policy `fair` with shared GPUs: cells run side by side while their memory fits, and take
 // turns only when it does not.
+import { leastBy } from '../least-by.ts';
 import { fair } from './fair.ts';
-import type { Policy } from './policy.ts';
+import type { GpuOffer, GpuRequest, Policy, ProcessView } from './policy.ts';
+
+/** A cell that has run this long is expected to go on for long. */
+export const LONG_CELL_MS = 60_000;
+/** A newcomer avoids GPUs with less than this part of the emptiest one's free memory. */
+const ROOMY_SHARE = 2 / 3;
 
 export const shared = {
   ...fair,
   name: 'shared',
   summary: 'as fair, but cells share a GPU while their memory fits',
   defaults: { ...fair.defaults, gpuSharing: 'managed' },
+  gpu,
+  giveWay: (a: Pick<ProcessView, 'turn'>, b: Pick<ProcessView, 'turn'>): number => a.turn - b.turn,
 } satisfies Policy;
+
+/** Marks these functions, since a policy file inherits them from its own copy of this module. */
+export const FROM_SHARED = Symbol.for('notebookos.shared');
+for (const name of ['executor', 'gpu', 'giveWay'] as const)
+  Object.defineProperty(shared[name], FROM_SHARED, { value: name });
+
+/** A notebook stays where it is, unless its long cells lose less by moving to an idle GPU. */
+function gpu(offers: readonly GpuOffer[], cell: GpuRequest): GpuOffer {
+  const home = best(
+    offers.filter(({ isMove }) => !isMove),
+    cell,
+  );
+  if (home === undefined) return best(offers, cell)!;
+  if (cell.usualRunMs < LONG_CELL_MS) return home;
+  const gainMs = Math.min(cell.usualRunMs, home.busyMs);
+  const calm = offers.filter(
+    (each) => each.isMove && each.ends + cellsOn(each) === 0 && each.moveMs < gainMs,
+  );
+  return best(calm, cell) ?? home;
+}
+
+function best(offers: readonly GpuOffer[], cell: GpuRequest): GpuOffer | undefined {
+  const roomyMb = ROOMY_SHARE * Math.max(...offers.map(({ likelyFreeMb }) => likelyFreeMb));
+  // An error costs a user more than a slow cell does, so room comes before calm. But once all GPUs
+  // are half full, the safer neighbours are idle ones, which can give way.
+  const isTight = offers.every((each) => each.isSmall || 2 * each.likelyFreeMb < each.memoryMb);
+  const isCramped = (each: GpuOffer): boolean =>
+    (each.isSmall || cell.neededMb === 0) &&
+    roomyMb > 0 &&
+    each.likelyFreeMb + (isTight ? yieldingMb(each) : 0) < roomyMb;
+  return leastBy(offers, (each) => [
+    Number(cell.prefersLast && !each.isLast),
+    Number(each.ends > 0),
+    Number(isCramped(each)),
+    each.longCells,
+    -each.likelyFreeMb,
+    cellsOn(each),
+    Number(!each.isLast),
+  ]);
+}
+
+function cellsOn({ processes }: GpuOffer): number {
+  return processes.filter(({ state }) => state === 'running' || state === 'suspended').length;
+}
+
+/** The memory that idle processes can free without being ended. */
+function yieldingMb({ processes }: GpuOffer): number {
+  const idle = processes.filter(({ state }) => state === 'idle');
+  return idle.reduce((sum, each) => sum + (each.canPark ? each.memoryMb : each.cacheMb), 0);
+}

@@ -49,7 +49,10 @@ export interface HostView {
   readonly freeGpuMillis: readonly number[];
   readonly idleCpuMillis: number;
   readonly idleMemoryMb: number;
+  /** GPU memory that no cell has asked for; where cells share GPUs, the sum of their `freeMb` */
   readonly idleVramMb: number;
+  /** the host's GPUs; empty unless cells share them */
+  readonly gpus: readonly GpuView[];
   /**
    * the needs of the host's replicas, divided by its capacity and by the replicas per kernel; the
    * largest such ratio over GPUs, GPU memory, cores and memory
@@ -62,6 +65,75 @@ export interface HostView {
   readonly busySinceMs: number;
   readonly requestedAtMs: number;
   readonly upAtMs: number;
+}
+
+/** A GPU that cells can share. */
+export interface GpuView {
+  readonly host: number;
+  /** the GPU's index on its host */
+  readonly gpu: number;
+  readonly memoryMb: number;
+  /** memory that no process holds or was promised; 0 while a cell has the whole GPU */
+  readonly freeMb: number;
+  /** the sum of the running processes' loads; above 1, they slow each other */
+  readonly load: number;
+  readonly processes: readonly ProcessView[];
+}
+
+/** A notebook's process that is bound to a GPU. */
+export interface ProcessView {
+  readonly session: number;
+  /** id of the notebook's user; -1 if the user is not known */
+  readonly user: number;
+  /** `parked` and `suspended` processes are in host memory, and will return to this GPU */
+  readonly state: 'running' | 'idle' | 'parked' | 'suspended';
+  /** memory that the process holds, was promised, or needs in order to return */
+  readonly memoryMb: number;
+  /** the part of `memoryMb` that the process can free without leaving the GPU */
+  readonly cacheMb: number;
+  /** the share of a GPU's time that the notebook's cells use, from 0 to 1; 0.5 until measured */
+  readonly load: number;
+  /** when the notebook's last cell was answered */
+  readonly idleSinceMs: number;
+  /** grows with each use of the host's GPUs, so the longest idle process has the lowest */
+  readonly turn: number;
+  readonly canPark: boolean;
+  readonly canRestart: boolean;
+}
+
+/** A GPU on which a cell could start now. `processes` and `freeMb` leave out the cell's own. */
+export interface GpuOffer extends GpuView {
+  /** the notebook's process is bound to this GPU */
+  readonly isHome: boolean;
+  /** the notebook would restart here, and load its variables */
+  readonly isMove: boolean;
+  /** estimated time for that move; 0 for none */
+  readonly moveMs: number;
+  /** this host ran the notebook's last cell */
+  readonly isLast: boolean;
+  /** the GPU has under half the memory of its host's largest */
+  readonly isSmall: boolean;
+  /** the numbers of idle neighbours that would be parked, and ended */
+  readonly parks: number;
+  readonly ends: number;
+  /** `freeMb` once parked processes have returned, and new ones have grown; may be negative */
+  readonly likelyFreeMb: number;
+  /** number of cells on the GPU that are expected to run for a minute or more */
+  readonly longCells: number;
+  /** estimated time until the GPU's cells have ended */
+  readonly busyMs: number;
+}
+
+/** A cell that needs a shared GPU, with what hosts have measured of its notebook. */
+export interface GpuRequest extends ExecutionView {
+  /** GPU memory that the cell is known to need; 0 if unknown */
+  readonly neededMb: number;
+  /** see `ProcessView` */
+  readonly load: number;
+  /** run time of the shorter of the notebook's last two GPU cells */
+  readonly usualRunMs: number;
+  /** the notebook would lose an autograd graph or a similar value on another host */
+  readonly prefersLast: boolean;
 }
 
 /** An open notebook and its kernel, as a policy's functions see them. */
@@ -142,6 +214,8 @@ export interface CellOutcome {
   readonly delayMs: number;
   /** the part of `delayMs` that the cell spent waiting for an earlier cell of the same notebook */
   readonly ownDelayMs: number;
+  /** all that the cell took beyond its run time alone, including suspension and slowdown */
+  readonly lostMs: number;
   readonly reason: Reason;
   /** how long the notebook had been idle when the cell came */
   readonly idleMs: number;

@@ -1,5 +1,6 @@
 import { blocksDrain } from '../gpus/own-gpu.ts';
 import { newProcess } from '../gpus/processes.ts';
+import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import {
   devicesIn,
@@ -15,9 +16,6 @@ import type { State } from '../state/state.ts';
 import { memoryRules } from './need.ts';
 
 /** Lists the GPUs that a notebook could use, and what runs on them. */
-
-/** A cell that has run this long is expected to go on for long. */
-export const LONG_CELL_MS = 60_000;
 
 export interface Candidate {
   readonly replica: number;

@@ -30,9 +30,13 @@ export function reloadMs(state: State, proc: TrackedProcess): number {
 
 /** The time from `at` until the process is saved, while its neighbours write to the same disk. */
 export function unsavedMs(state: State, host: Host, proc: TrackedProcess, at: number): number {
-  const savers = host.processes.filter(
-    (each) => hasCuda(each) && untilSavedMs(state, each, state.now, SAVE_OVERLAP) > 0,
-  );
   // Each neighbour may have one save in progress and another one due.
-  return untilSavedMs(state, proc, at, Math.max(1, 2 * savers.length - 1));
+  return untilSavedMs(state, proc, at, Math.max(1, 2 * saversOn(state, host) - 1));
+}
+
+/** The number of the host's processes that are probably being saved, or soon will be. */
+export function saversOn(state: State, { processes }: Host): number {
+  return processes.filter(
+    (each) => hasCuda(each) && untilSavedMs(state, each, state.now, SAVE_OVERLAP) > 0,
+  ).length;
 }

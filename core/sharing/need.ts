@@ -17,6 +17,8 @@ import { MAX_MEASURING_MS, sweepMb } from './sweeps.ts';
 const PROMISE_MS = 60_000;
 /** Idle neighbours keep this part of a GPU beside a cell that failed for an unknown reason. */
 const IDLE_SHARE = 0.25;
+/** A cell that has run out of memory once is promised this part of a GPU beyond its size. */
+const REPEAT_SHARE = 0.125;
 
 /** The rules that differ between revisions of the scheduler. */
 interface MemoryRules {
@@ -50,6 +52,7 @@ const MEASURED_RULES: MemoryRules = {
   observed(state, proc, kept) {
     const session = state.sessions[proc.session]!;
     gpuUseOf(session).neededMb = neededMbOf(kept);
+    if (kept.load !== undefined) gpuUseOf(session).load = kept.load;
     if (proc.claim !== undefined) rebook(state, state.executions.slots[session.active]!, proc);
   },
   ended(use, proc, keeps) {
@@ -87,18 +90,25 @@ function claimOf(
       ? 0
       : usableMb - runningMb(host, gpu) - (repeat === 'failed' ? IDLE_SHARE * memoryMb : 0),
   );
-  const claim = (needMb: number): MemoryClaim => ({
+  const spareFor = (needMb: number): number => Math.max(0, Math.floor(wantedMb - needMb));
+  const promise = (needMb: number, ms = forMs): MemoryClaim => ({
     needMb,
-    spareMb: Math.max(0, Math.floor(wantedMb - needMb)),
+    spareMb: spareFor(needMb),
+    forMs: ms,
   });
   const { gpuMillis } = cell.need;
   const askedMb = gpuMillis < 1000 ? Math.floor((usableMb * gpuMillis) / 1000) : 0;
-  if (askedMb > knownMb) return claim(askedMb);
-  if (hasCuda(proc) || knownMb > 0) return { ...claim(knownMb), forMs };
+  if (askedMb > knownMb) return { needMb: askedMb, spareMb: spareFor(askedMb) };
+  // If running cells caused the error, the repeat would fail again unless it waited for more room.
+  if (repeat === 'lacked-memory' && canAllPark(host, gpu, proc)) {
+    const grownMb = Math.max(knownMb, proc.keptMb) + Math.floor(REPEAT_SHARE * memoryMb);
+    return promise(Math.min(usableMb, grownMb));
+  }
+  if (hasCuda(proc) || knownMb > 0) return promise(knownMb);
   const siblingMb = Math.min(usableMb, sweepMb(state, cell));
-  if (siblingMb > 0) return { ...claim(siblingMb), forMs: MAX_MEASURING_MS };
+  if (siblingMb > 0) return promise(siblingMb, MAX_MEASURING_MS);
   // Unless a newcomer books its context, a cell that was suspended for it returns at once.
-  return { ...claim(contextMbOf(host.gpus[gpu]!)), forMs };
+  return promise(contextMbOf(host.gpus[gpu]!));
 }
 
 /** The size that the process is known to reach on this GPU; 0 if it already holds that much. */
@@ -112,6 +122,13 @@ function comingMb(
   if (proc.state !== 'parked') return neededMb;
   // A suspended cell returns only to what it booked before, or it would be suspended for nothing.
   return Math.max(neededMb, cell.state === 'suspended' ? withMarginMb(proc.keptMb) : proc.keptMb);
+}
+
+/** A promise can end a neighbour that cannot be parked, and a first repeat is no reason for that. */
+function canAllPark({ processes }: Host, gpu: number, own: TrackedProcess): boolean {
+  return processes.every(
+    (each) => each === own || !hasCuda(each) || !occupies(each, gpu) || each.canPark,
+  );
 }
 
 function runningMb({ processes }: Host, gpu: number): number {

@@ -1,33 +1,17 @@
 import { contextMbOf } from '../gpus/booking.ts';
-import { isSmallGpu } from '../gpus/choice.ts';
-import { type Handover, planHandover } from '../gpus/handover.ts';
+import { type Handover, planHandover, type Step } from '../gpus/handover.ts';
 import { gpuHostOf } from '../gpus/taking.ts';
-import { leastBy } from '../least-by.ts';
+import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, type MemoryClaim, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import {
-  type Candidate,
-  cellsOn,
-  claimOf,
-  expectedMs,
-  isOffGpu,
-  isOpenTo,
-  LONG_CELL_MS,
-  longCellsOn,
-  sizeMb,
-} from './candidates.ts';
+import { type Candidate, cellsOn, claimOf, expectedMs, isOffGpu, isOpenTo } from './candidates.ts';
 import { moveMs, unsavedMs } from './costs.ts';
 import { sweepReadyAt } from './sweeps.ts';
-import { evictionAt, overflowsAt, uncommittedMb, waitingSince } from './thrashing.ts';
+import { evictionAt, overflowsAt, waitingSince } from './thrashing.ts';
 
-/** Chooses the GPU on which a cell starts beside others, and when. */
-
-/** A newcomer avoids GPUs with less than this part of the emptiest one's free memory. */
-const ROOMY_SHARE = 2 / 3;
-/** When a GPU is chosen, each newcomer on it is guessed to take this part of it. */
-const NEWCOMER_SHARE = 0.25;
+/** Finds the GPUs on which a cell can start beside others, and when. */
 
 /** A GPU that has room for a cell. */
 export interface Offer {
@@ -35,54 +19,30 @@ export interface Offer {
   readonly claim: MemoryClaim;
   /** the cell should wait until then, because the GPU may soon be had more cheaply */
   readonly readyAt: number;
+  /** the steps of the handover; none for an offer that is not planned yet */
+  readonly steps: readonly Step<TrackedProcess>[];
   /** whether another notebook's process must end */
   readonly endsOthers: boolean;
   /** whether the host already has as many notebooks in use as it can hold; see `overflowAt` */
   readonly isOverflow: boolean;
 }
 
-/** The best offer that is ready now, or else the first to be ready. Undefined if none has room. */
-export function bestOffer(
-  state: State,
-  cell: Execution,
-  candidates: readonly Candidate[],
-): Offer | undefined {
-  const reserved = candidates.filter((each) => hasTurn(state, cell, each));
-  const [due] = reserved.length > 0 ? offersAt(state, cell, reserved) : [];
-  if (due !== undefined) return { ...due, readyAt: state.now };
-  const homes = candidates.filter(({ isMove }) => !isMove);
-  const home = firstOf(state, cell, offersAt(state, cell, homes));
-  if (homes.length === candidates.length) return home;
-  const { usualRunMs } = gpuUseOf(state.sessions[cell.session]!);
-  const canStay = home !== undefined && home.readyAt <= state.now;
-  if (canStay && usualRunMs < LONG_CELL_MS) return home;
-  const others = offersAt(
-    state,
-    cell,
-    candidates.filter(({ isMove }) => isMove),
-  );
-  if (canStay) {
-    const calm = others.filter(
-      ({ candidate, readyAt, endsOthers }) =>
-        readyAt <= state.now &&
-        !endsOthers &&
-        cellsOn(state, candidate.host, candidate.gpu).length === 0,
-    );
-    return (isWorthLeaving(state, cell, home.candidate) && firstOf(state, cell, calm)) || home;
-  }
-  const moveAt = leaveAt(state, cell, homes);
-  const moves = others.map((each) => ({ ...each, readyAt: Math.max(each.readyAt, moveAt) }));
-  return firstOf(state, cell, home === undefined ? moves : [home, ...moves]);
-}
-
 /**
  * Whether a notebook with long cells loses less by moving to an idle GPU than by sharing this one.
  */
 export function isWorthLeaving(state: State, cell: Execution, candidate: Candidate): boolean {
-  const { usualRunMs } = gpuUseOf(state.sessions[cell.session]!);
-  const costMs =
-    moveMs(state, candidate.proc) + unsavedMs(state, candidate.host, candidate.proc, state.now);
-  return usualRunMs >= LONG_CELL_MS && Math.min(usualRunMs, busyMs(state, candidate)) > costMs;
+  const session = state.sessions[cell.session]!;
+  if (state.lendsMemory && session.stays !== undefined) return false;
+  const { usualRunMs } = gpuUseOf(session);
+  return (
+    usualRunMs >= LONG_CELL_MS &&
+    Math.min(usualRunMs, busyMs(state, candidate)) > leavingMs(state, candidate)
+  );
+}
+
+/** The time to save the candidate's process, and to load it on another GPU. */
+export function leavingMs(state: State, { host, proc }: Pick<Candidate, 'host' | 'proc'>): number {
+  return moveMs(state, proc) + unsavedMs(state, host, proc, state.now);
 }
 
 /**
@@ -99,32 +59,31 @@ export function leaveAt(state: State, cell: Execution, candidates: readonly Cand
 }
 
 /** Whether another cell has just been suspended for this one, which must not then wait on. */
-function hasTurn(state: State, { id }: Execution, { host, gpu }: Candidate): boolean {
+export function hasTurn(state: State, { id }: Execution, { host, gpu }: Candidate): boolean {
   if (!state.lendsMemory || host.gpus[gpu]!.reservedFor !== id) return false;
   return cellsOn(state, host, gpu).some(
     (each) => each.id !== id && each.waitingSince === state.now,
   );
 }
 
-function busyMs(state: State, { host, gpu }: Candidate): number {
+export function busyMs(state: State, { host, gpu }: Candidate): number {
   const cells = cellsOn(state, host, gpu).filter((each) => !isOffGpu(state, each));
   return Math.max(0, ...cells.map((each) => expectedMs(state, each)));
 }
 
-function offersAt(state: State, cell: Execution, candidates: readonly Candidate[]): Offer[] {
+export function offersAt(state: State, cell: Execution, candidates: readonly Candidate[]): Offer[] {
   const offers: Offer[] = [];
   const overflows = overflowsAt(state, cell, candidates);
   for (const [index, candidate] of candidates.entries()) {
     if (!isOpenTo(state, cell, candidate)) continue;
     const { host, proc, gpu } = candidate;
-    const claim = claimOf(state, cell, candidate);
     const overflowAt = overflows[index];
     const isOverflow = overflowAt !== undefined;
     if (isOverflow && overflowAt > state.now && !hasTurn(state, cell, candidate)) {
-      if (offers.at(-1)?.candidate.host !== host)
-        offers.push({ candidate, claim, isOverflow, endsOthers: true, readyAt: overflowAt });
+      if (offers.at(-1)?.candidate.host !== host) offers.push(laterOffer(candidate, overflowAt));
       continue;
     }
+    const claim = claimOf(state, cell, candidate);
     const plan = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
     if (plan.blockers.length > 0) continue;
     const readyAt = startAt(state, cell, candidate, plan);
@@ -132,13 +91,36 @@ function offersAt(state: State, cell: Execution, candidates: readonly Candidate[
     const endsOthers = plan.steps.some(({ kind, of }) => kind === 'end' && of !== proc);
     offers.push({
       candidate,
-      claim,
+      claim: outlasting(state, candidate, claim, plan),
+      steps: plan.steps,
       isOverflow,
       endsOthers,
       readyAt,
     });
   }
   return offers;
+}
+
+/**
+ * Extends a promise by the saves that the cell must wait for. If it expired meanwhile, others would
+ * take the room, and the cell would end a second neighbour.
+ */
+function outlasting(
+  state: State,
+  { host }: Candidate,
+  claim: MemoryClaim,
+  { steps }: Handover<TrackedProcess>,
+): MemoryClaim {
+  const ended = steps.filter(({ kind }) => kind === 'end');
+  if (claim.forMs === undefined || ended.length === 0) return claim;
+  const savingMs = Math.max(...ended.map(({ of }) => unsavedMs(state, host, of, state.now)));
+  return { needMb: claim.needMb, spareMb: claim.spareMb, forMs: claim.forMs + savingMs };
+}
+
+/** Stands for a GPU that the cell may not have before `readyAt`, so that no plan is made yet. */
+export function laterOffer(candidate: Candidate, readyAt: number): Offer {
+  const claim = { needMb: 0, spareMb: 0 };
+  return { candidate, claim, steps: [], isOverflow: false, endsOthers: true, readyAt };
 }
 
 /** When the cell may start by this plan. */
@@ -155,39 +137,4 @@ export function startAt(
 /** Whether nothing is known of a cell's memory, except that it needs a CUDA context. */
 export function isNewcomer({ host, gpu }: Candidate, claim: MemoryClaim | undefined): boolean {
   return claim !== undefined && claim.needMb <= contextMbOf(host.gpus[gpu]!);
-}
-
-/** The GPU's free memory once the newcomers that have not been measured yet have taken theirs. */
-function likelyFreeMb(state: State, candidate: Candidate): number {
-  const { host, gpu } = candidate;
-  if (!state.lendsMemory) return uncommittedMb(candidate);
-  const newcomers = cellsOn(state, host, gpu).filter(
-    (each) =>
-      isNewcomer(candidate, each.claim) &&
-      !hasCuda(processIn(host, each.container)) &&
-      !isOffGpu(state, each),
-  );
-  return uncommittedMb(candidate) - newcomers.length * NEWCOMER_SHARE * sizeMb(candidate);
-}
-
-function firstOf(state: State, cell: Execution, offers: readonly Offer[]): Offer | undefined {
-  if (offers.length <= 1) return offers[0];
-  const { lastReplica, stays } = state.sessions[cell.session]!;
-  const roomyMb =
-    ROOMY_SHARE * Math.max(...offers.map(({ candidate }) => likelyFreeMb(state, candidate)));
-  // An error costs a user more than a slow cell does, so room comes before calm.
-  const isCramped = (candidate: Candidate, claim: MemoryClaim): boolean =>
-    state.lendsMemory &&
-    (isSmallGpu(candidate.host, candidate.gpu) || isNewcomer(candidate, claim)) &&
-    likelyFreeMb(state, candidate) < roomyMb;
-  return leastBy(offers, ({ candidate, claim, readyAt: at, endsOthers }) => [
-    at,
-    Number(stays === 'sticky' && candidate.replica !== lastReplica),
-    Number(endsOthers),
-    Number(roomyMb > 0 && isCramped(candidate, claim)),
-    longCellsOn(state, candidate.host, candidate.gpu),
-    -likelyFreeMb(state, candidate),
-    state.lendsMemory ? candidate.host.gpus[candidate.gpu]!.cells : 0,
-    Number(candidate.replica !== lastReplica),
-  ]);
 }

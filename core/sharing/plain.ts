@@ -33,6 +33,7 @@ export function plainOffer(
       candidate,
       claim: { needMb, spareMb: 0 },
       readyAt: state.now,
+      steps: [],
       endsOthers: false,
       isOverflow: false,
     }

@@ -2,12 +2,13 @@ import { withMarginMb } from '../gpus/booking.ts';
 import { isSmallGpu } from '../gpus/choice.ts';
 import { planHandover } from '../gpus/handover.ts';
 import { gpuHostOf } from '../gpus/taking.ts';
+import { LONG_CELL_MS } from '../policies/shared.ts';
 import { hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { takeMarks } from '../state/marks.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { candidatesOf, cellsOn, LONG_CELL_MS, longCellsOn } from './candidates.ts';
+import { candidatesOf, cellsOn, longCellsOn } from './candidates.ts';
 import { chargeSharers } from './charges.ts';
 import { memoryRules } from './need.ts';
 

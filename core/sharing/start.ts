@@ -2,9 +2,12 @@ import type { Execution } from '../state/execution.ts';
 import { hasCuda } from '../state/gpu.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, longCellsOn } from './candidates.ts';
-import { bestOffer, isWorthLeaving, leaveAt, type Offer } from './offers.ts';
+import { isWorthLeaving, leaveAt, type Offer } from './offers.ts';
 import { plainOffer } from './plain.ts';
+import { chosenOffer, hasBuiltInChoice } from './policy-choice.ts';
+import { backOff } from './retries.ts';
 import { isDueElseWake } from './review.ts';
+import { offerOfRevision3 } from './revision3.ts';
 
 /** The offer that lets the cell start now, if any. Sets a timer if an offer will be ready later. */
 export function readyOffer(
@@ -12,11 +15,11 @@ export function readyOffer(
   cell: Execution,
   candidates: readonly Candidate[],
 ): Offer | undefined {
-  const offer = (state.config.gpuSharing === 'plain' ? plainOffer : bestOffer)(
-    state,
-    cell,
-    candidates,
-  );
+  const withoutPolicy = state.config.gpuSharing === 'plain' ? plainOffer : offerOfRevision3;
+  const offer = (state.lendsMemory ? chosenOffer : withoutPolicy)(state, cell, candidates);
+  if (offer === 'wait' || cell.isDeferred) cell.isDeferred = offer === 'wait';
+  if (offer === 'wait') return undefined;
+  backOff(state, cell, offer);
   return offer && isDueElseWake(state, offer.candidate.host, offer.readyAt) ? offer : undefined;
 }
 
@@ -30,11 +33,11 @@ export function wantsOtherHost(
   const { pinned, replicas, stays } = state.sessions[cell.session]!;
   if (!state.policy.migrates || state.up.length <= replicas.length || cell.migrations > 0)
     return false;
-  if (pinned || candidates.some(({ proc }) => !proc.canRestart)) return false;
+  if (cell.isDeferred || pinned || candidates.some(({ proc }) => !proc.canRestart)) return false;
   if (replicas.some((each) => each.state === 'recovering')) return false;
   if (offer === undefined)
     return isDueElseWake(state, candidates[0]!.host, leaveAt(state, cell, candidates));
-  if (stays !== undefined) return false;
+  if (stays !== undefined || !hasBuiltInChoice(state)) return false;
   const { candidate } = offer;
   return hasCuda(candidate.proc)
     ? isWorthLeaving(state, cell, candidate)

@@ -2,12 +2,12 @@ import { withMarginMb } from '../gpus/booking.ts';
 import { type Handover, roomMb } from '../gpus/handover.ts';
 import { gpuHostOf } from '../gpus/taking.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
+import { type Crowd, hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, cellsOn, expectedMs } from './candidates.ts';
-import { reloadMs, swapMs } from './costs.ts';
+import { reloadMs, saversOn, swapMs } from './costs.ts';
 import { memoryRules } from './need.ts';
 
 /** Makes cells wait where swapping processes would cost more than the work that it allows. */
@@ -18,6 +18,8 @@ const TURN_SWAPS = 10;
 const QUEUED_MS = 1_000;
 /** An idle notebook counts as in use for this many times as long as saving and loading it takes. */
 const IN_USE_RELOADS = 5;
+/** `TURN_SWAPS` and `IN_USE_RELOADS` allow for this many notebooks that save to one disk. */
+const USUAL_SAVERS = 3;
 /** Host memory is kept free for this many processes: one that swaps, and one that is suspended. */
 const RESERVED_PROCESSES = 2;
 
@@ -39,7 +41,8 @@ export function evictionAt(
   for (const { kind, of } of steps) {
     if ((kind !== 'park' && kind !== 'end') || of.session === cell.session) continue;
     const costMs = kind === 'park' ? swapMs(state, of) : reloadMs(state, of);
-    const patienceMs = TURN_SWAPS * costMs;
+    const contention = kind === 'end' ? contentionOn(state, host) : 1;
+    const patienceMs = contention * TURN_SWAPS * costMs;
     const isSpared =
       kind === 'end' &&
       (!hasCuda(proc) ||
@@ -47,7 +50,7 @@ export function evictionAt(
     const since =
       isSpared && !hasCuda(proc) ? inLineSince(state, cell, host) : waitingSince(state, cell);
     const idleAt = isSpared
-      ? unusedAt(state, of)
+      ? unusedAt(state, of, contention)
       : state.sessions[of.session]!.lastActiveAt + QUEUED_MS + (of.isBusy ? costMs : 0);
     at = Math.max(at, Math.round(Math.min(idleAt, since + patienceMs)));
   }
@@ -61,27 +64,43 @@ export function evictionAt(
  */
 function overflowAt(state: State, cell: Execution, { host, proc }: Candidate): number | undefined {
   if (hasCuda(proc) || cell.state === 'suspended') return undefined;
+  if (!state.crowds.has(host)) state.crowds.set(host, crowdOn(state, host));
+  const crowd = state.crowds.get(host);
+  if (crowd === undefined) return undefined;
+  const ownMb = sizeMb(state, proc, crowd.typical);
+  if (withMarginMb(ownMb) <= crowd.freeMb || ownMb <= crowd.spareMb) return undefined;
+  const since = inLineSince(state, cell, host);
+  return Math.min(Math.round(since + crowd.turnMs), crowd.thinsAt);
+}
+
+/** The factor by which the waits before ending a process grow, because many saves share one disk. */
+function contentionOn(state: State, host: Host): number {
+  return state.lendsMemory ? Math.max(1, saversOn(state, host) / USUAL_SAVERS) : 1;
+}
+
+function crowdOn(state: State, host: Host): Crowd | undefined {
+  const contention = contentionOn(state, host);
   const inUse = host.processes.filter(
-    (each) => (hasCuda(each) || each.claim !== undefined) && unusedAt(state, each) > state.now,
+    (each) =>
+      (hasCuda(each) || each.claim !== undefined) && unusedAt(state, each, contention) > state.now,
   );
   const typical = typicalOf(state, inUse);
   if (typical === undefined || typical.keptMb === 0) return undefined;
-  const rules = memoryRules(state);
-  const sizeMb = (each: TrackedProcess): number => {
-    const use = gpuUseOf(state.sessions[each.session]!);
-    const mb = each.keptMb || rules.sizeMb(use);
-    return rules.isGrowing && (mb === 0 || rules.isGrowing(use))
-      ? Math.max(mb, typical.keptMb)
-      : mb;
+  const usedMb = inUse.reduce((sum, each) => sum + sizeMb(state, each, typical), 0);
+  return {
+    typical,
+    freeMb: Math.max(...host.gpus.map((_, gpu) => uncommittedMb({ host, gpu }))),
+    spareMb: capacityMb(state, host, typical) - usedMb,
+    turnMs: contention * TURN_SWAPS * reloadMs(state, typical),
+    thinsAt: Math.min(...inUse.map((each) => unusedAt(state, each, contention))),
   };
-  const ownMb = sizeMb(proc);
-  const needMb = withMarginMb(ownMb);
-  if (host.gpus.some((_, gpu) => uncommittedMb({ host, gpu, proc }) >= needMb)) return undefined;
-  const usedMb = inUse.reduce((sum, each) => sum + sizeMb(each), 0);
-  if (usedMb + ownMb <= capacityMb(state, host, typical)) return undefined;
-  const since = inLineSince(state, cell, host);
-  const turnAt = Math.round(since + TURN_SWAPS * reloadMs(state, typical));
-  return Math.min(turnAt, ...inUse.map((each) => unusedAt(state, each)));
+}
+
+function sizeMb(state: State, proc: TrackedProcess, typical: TrackedProcess): number {
+  const rules = memoryRules(state);
+  const use = gpuUseOf(state.sessions[proc.session]!);
+  const mb = proc.keptMb || rules.sizeMb(use);
+  return rules.isGrowing && (mb === 0 || rules.isGrowing(use)) ? Math.max(mb, typical.keptMb) : mb;
 }
 
 /** Each newcomer that pushes a notebook out of the host restarts the wait of the others. */
@@ -120,10 +139,10 @@ function capacityMb(
 }
 
 /** When the notebook stops counting as in use, unless another cell comes. */
-function unusedAt(state: State, proc: TrackedProcess): number {
+function unusedAt(state: State, proc: TrackedProcess, contention: number): number {
   const { active, lastActiveAt } = state.sessions[proc.session]!;
   return active === -1
-    ? Math.round(lastActiveAt + IN_USE_RELOADS * reloadMs(state, proc))
+    ? Math.round(lastActiveAt + contention * IN_USE_RELOADS * reloadMs(state, proc))
     : Infinity;
 }
 
@@ -132,7 +151,7 @@ export function uncommittedMb({
   host,
   gpu,
   proc,
-}: Pick<Candidate, 'host' | 'gpu' | 'proc'>): number {
+}: Pick<Candidate, 'host' | 'gpu'> & Partial<Candidate>): number {
   let mb = roomMb(host, gpu, proc);
   for (const other of host.processes) {
     if (other === proc || !other.cards.includes(gpu)) continue;

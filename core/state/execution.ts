@@ -147,6 +147,12 @@ export interface Execution extends Lease {
   mayShare: boolean;
   /** set while the cell shares the GPU `sharedDevice`: the memory with which it started there */
   claim: MemoryClaim | undefined;
+  /** the sessions on that GPU, as a policy's own `giveWay` sorted them when the cell started */
+  givingWay?: readonly number[];
+  /** true while a policy's `gpu` lets the cell wait, although a GPU has room */
+  isDeferred?: boolean;
+  /** when a cell that faces a long wait for a host's GPU memory is tried again */
+  nextTry?: { readonly at: number; readonly host: number } | undefined;
   /** see `CellSubmitted` */
   repeat: Repeat | undefined;
   sweep: string | undefined;
@@ -214,6 +220,7 @@ function newExecution(slot: number): Execution {
     turn: undefined,
     mayShare: false,
     claim: undefined,
+    nextTry: undefined,
     repeat: undefined,
     sweep: undefined,
     devices: 0,
@@ -275,6 +282,8 @@ export function allocateExecution(table: ExecutionTable): Execution {
   execution.parts = undefined;
   execution.job = undefined;
   execution.turn = undefined;
+  if (execution.isDeferred) execution.isDeferred = false;
+  execution.nextTry = undefined;
   execution.repeat = undefined;
   execution.sweep = undefined;
   return execution;

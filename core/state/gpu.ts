@@ -37,6 +37,10 @@ export interface MemoryClaim {
   readonly spareMb: number;
   /** how long the promise lasts; absent: as long as the cell */
   readonly forMs?: number;
+  /** for a host's agent: ids of the kernels that give way first, if the policy has its own order */
+  readonly givingWay?: readonly string[];
+  /** for a host's agent: the policy may read the cell's load, which no built-in one does */
+  readonly measuresLoad?: true;
 }
 
 /**
@@ -116,9 +120,23 @@ export interface TrackedProcess extends GpuProcess {
   /** when it was last sent the effect `vacate-gpu` */
   askedToLeaveAt?: number;
   /** when its running cell started or resumed on a shared GPU */
-  claimedAt?: number;
+  claimedAt?: number | undefined;
   /** when a report last showed its memory growing */
-  grewAt?: number;
+  grewAt?: number | undefined;
+}
+
+/** How full a host is of notebooks in use. */
+export interface Crowd {
+  /** the process of median size */
+  readonly typical: TrackedProcess;
+  /** the most memory that any one GPU has uncommitted */
+  readonly freeMb: number;
+  /** what the notebooks in use leave of the GPUs and of the memory for parking */
+  readonly spareMb: number;
+  /** the time between two newcomers that each push a notebook out */
+  readonly turnMs: number;
+  /** when the first of those notebooks stops counting as in use */
+  readonly thinsAt: number;
 }
 
 /** Ids in a bit set of devices. */

@@ -67,7 +67,7 @@ export interface Host {
   /** when the host's latest `sharing` timer fires */
   reviewAt: number;
   /** when the host last admitted a notebook beyond its capacity; see sharing/thrashing.ts */
-  overflowedAt?: number;
+  overflowedAt?: number | undefined;
   /** records of the replica processes that have used this host's GPUs */
   readonly processes: TrackedProcess[];
   /**
@@ -140,6 +140,7 @@ export function newHost(id: number, typeIndex: number, type: HostType, at: numbe
     heldDevices: 0,
     gpus: [],
     reviewAt: -1,
+    overflowedAt: undefined,
     processes: [],
     turns: 0,
     sharedMillis: [],

@@ -44,7 +44,9 @@ interface PeakRecord {
 /** What the scheduler has observed of a notebook's cells on shared GPUs. */
 export interface GpuUse extends PeakRecord {
   /** see `neededMbOf`; it outlives the process, and is absent or 0 if unknown */
-  neededMb?: number;
+  neededMb?: number | undefined;
+  /** see `KeptGpus`; absent until a host has measured it */
+  load?: number | undefined;
   lastRunMs: number;
   /** the run time of the shorter of its last two cells */
   usualRunMs: number;
@@ -140,7 +142,7 @@ export interface Session {
   /** id of the booting host on which this waiting kernel is expected to be placed; -1 for none */
   nominated: number;
   migrated: number;
-  gpuUse?: GpuUse;
+  gpuUse?: GpuUse | undefined;
 }
 
 export function newSession(
@@ -171,6 +173,8 @@ export function newSession(
     checkpointed: false,
     lastActiveAt: at,
     pinned: false,
+    stays: undefined,
+    gpuUse: undefined,
     placements: 0,
     waitingSince: -1,
     firstSince: -1,
@@ -185,7 +189,15 @@ export function newSession(
 }
 
 export function gpuUseOf(session: Session): GpuUse {
-  session.gpuUse ??= { peakMb: 0, earlierPeakMb: 0, roomyRuns: 0, lastRunMs: 0, usualRunMs: 0 };
+  session.gpuUse ??= {
+    peakMb: 0,
+    earlierPeakMb: 0,
+    roomyRuns: 0,
+    lastRunMs: 0,
+    usualRunMs: 0,
+    neededMb: undefined,
+    load: undefined,
+  };
   return session.gpuUse;
 }
 

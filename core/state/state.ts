@@ -7,6 +7,7 @@ import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../polic
 import type { Container } from './container.ts';
 import { Contenders } from './contenders.ts';
 import { type Execution, type ExecutionTable, newExecutionTable } from './execution.ts';
+import type { Crowd } from './gpu.ts';
 import type { Host } from './host.ts';
 import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
@@ -151,6 +152,8 @@ export interface State {
   readonly runs: RunIndex | undefined;
   /** the users and cells that compete for GPUs; only with `queueOrder=fair` */
   readonly contenders: Contenders | undefined;
+  /** a cache for one pass over the waiting cells; a host's entry is dropped when a cell starts there */
+  readonly crowds: Map<Host, Crowd | undefined>;
   /** number of hosts that are reserved for waiting executions */
   reservations: number;
   /** number of shared GPUs that are reserved for waiting executions */
@@ -249,6 +252,7 @@ export function newState(
     queue: new WaitQueue(queueComparator(config, policy, policyState)),
     runs: isFairShare || sharesGpus || seesCluster(policy) ? new RunIndex() : undefined,
     contenders: isFairShare ? new Contenders(shares) : undefined,
+    crowds: new Map(),
     reservations: 0,
     reservedGpus: 0,
   };
@@ -310,9 +314,17 @@ export function optionsOf({ options = {} }: Policy, given: PolicyOptions): Polic
   return Object.fromEntries(entries.map(([name, option]) => [name, given[name] ?? option.default]));
 }
 
-/** Whether the policy defines any hook that receives a `ClusterView`. */
-export function seesCluster({ onTimer, executor, target, place, hosts }: Policy): boolean {
-  return (onTimer ?? executor ?? target ?? place ?? hosts) !== undefined;
+/** Whether the policy defines any hook that sees the cluster's hosts or notebooks. */
+export function seesCluster({
+  onTimer,
+  executor,
+  target,
+  place,
+  hosts,
+  gpu,
+  giveWay,
+}: Policy): boolean {
+  return (onTimer ?? executor ?? target ?? place ?? hosts ?? gpu ?? giveWay) !== undefined;
 }
 
 /** Whether a decision could depend on which sessions belong to one user. */

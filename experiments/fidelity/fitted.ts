@@ -29,6 +29,8 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
     deviceStartMs: Number.isNaN(deviceStartMs) ? 0 : deviceStartMs,
     modelSizesMb: {},
     datasetSizesMb: {},
+    oversizedShare: 0,
+    scriptShare: 0,
     slowStartShare: 0,
     storeFailureShare: 0,
   };

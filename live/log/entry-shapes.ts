@@ -138,7 +138,12 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     count: isCount,
     devices: (devices) => areAll(devices, isCount),
     claim: optional((claim) =>
-      hasShape(claim, { needMb: isDuration, spareMb: isDuration, forMs: optional(isDuration) }),
+      hasShape(claim, {
+        needMb: isDuration,
+        spareMb: isDuration,
+        forMs: optional(isDuration),
+        givingWay: optional((kernels) => areAll(kernels, isText)),
+      }),
     ),
     isAssigned: optional((value) => value === true),
     firstOutput: optional(isCount),

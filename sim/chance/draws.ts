@@ -40,6 +40,11 @@ export const STREAMS = {
   pinned: 31,
   unparkable: 32,
   peak: 33,
+  load: 34,
+  stays: 35,
+  scripts: 36,
+  oversized: 37,
+  tidy: 38,
 } as const;
 
 export type Stream = (typeof STREAMS)[keyof typeof STREAMS];

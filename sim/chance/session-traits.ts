@@ -46,6 +46,10 @@ export class SessionTraits {
     }
   }
 
+  hasTracedSize(session: number): boolean {
+    return (this.tracedMb?.[session] ?? UNKNOWN_MB) !== UNKNOWN_MB;
+  }
+
   /** Size of the model that a cell runs; 0 for none. */
   modelMb(session: number, cell: number): number {
     const mb = this.tracedMb?.[session] ?? UNKNOWN_MB;

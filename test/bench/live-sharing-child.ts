@@ -160,7 +160,7 @@ async function simulated(lab: Lab, modelMb: number, changedMb: number, options: 
     ...options,
     gpuSizeMb: 8_192,
     growthCells: 1,
-    peakShare: 0,
+    cellGpuLoad: 1,
     switchingShare: 0,
     oomRetryMs: 0,
     deviceStartMs: START_MS,

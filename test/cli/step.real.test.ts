@@ -4,6 +4,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
+import { synthesize } from '../../traces/synthesize/index.ts';
 import { JUPYTER_PYTHON, runProgram } from '../live/stacks/python.ts';
 import { PROJECT_ROOT, testWithPart } from '../skip.ts';
 import { put, scratchFolder } from '../traces/scratch.ts';
@@ -12,12 +13,17 @@ const NBOS = join(PROJECT_ROOT, 'dist/cli/main.js');
 const JOBS = 20;
 const folder = scratchFolder();
 const trace = join(folder, 'trace');
+const lesson = join(folder, 'lesson');
 
 test.before(async () => {
   const rows = Array.from({ length: JOBS }, (_, job) => `${job},600,${2 ** (job % 4)}\n`);
   const table = put(join(folder, 'jobs.csv'), `at,run,gpus\n${rows.join('')}`);
   const loaded = await loadTrace(table, { columns: 'submit=at:s,duration=run:s,gpus=gpus' });
   writeNativeTrace(loaded.trace, trace);
+  writeNativeTrace(
+    synthesize({ profile: 'class-run-all', sessions: 3, hours: 2, seed: 1 }),
+    lesson,
+  );
 });
 
 function step(input: string): { stdout: string; stderr: string } {
@@ -45,6 +51,15 @@ test('an invalid or missing answer names its step', () => {
   assert.match(step('').stderr, 'step 1: found the end of the input');
 });
 
+test('under shared, the program chooses among the GPUs on offer', () => {
+  const words = [NBOS, 'step', '--trace', lesson, '--policy', 'auto', '--hosts', '1', '--fixed'];
+  const input = '{"host":0,"gpu":5}\n{"host":0,"gpu":9}\n';
+  const { stdout, stderr } = spawnSync(process.execPath, words, { input, encoding: 'utf8' });
+  const { type, hosts } = JSON.parse(stdout.split('\n')[1]!);
+  assert.equal([type, hosts[0].gpus[5].processes.length], ['gpu', 1]);
+  assert.match(stderr, 'step 2: the answer names GPU 9 of host 0');
+});
+
 const hasGymnasium = spawnSync(JUPYTER_PYTHON, ['-c', 'import gymnasium']).status === 0;
 const missing = hasGymnasium ? '' : 'Gymnasium is not there (.ci/install jupyter installs it)';
 
@@ -54,6 +69,20 @@ testWithPart(test, missing, "the Gymnasium example's return is the hours waited"
   assert.is(ended.status, 0, ended.output);
   const result = JSON.parse(/^\{.*/m.exec(ended.output)![0]);
   assert.ok(result.waited_hours > 0 && Math.abs(result.return + result.waited_hours) < 1e-9);
+});
+
+testWithPart(test, missing, 'on shared GPUs, its return is the hours lost', async () => {
+  const example = join(PROJECT_ROOT, 'experiments/examples/placement_env.py');
+  const ended = await runProgram(JUPYTER_PYTHON, [
+    example,
+    '--shared',
+    lesson,
+    process.execPath,
+    NBOS,
+  ]);
+  assert.is(ended.status, 0, ended.output);
+  const result = JSON.parse(/^\{.*/m.exec(ended.output)![0]);
+  assert.ok(Math.abs(result.return / result.lost_hours + 1) < 0.01, ended.output);
 });
 
 test.run();

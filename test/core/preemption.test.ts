@@ -18,6 +18,8 @@ const SERVER = {
   gpuSizeMb: 24_000,
   growthCells: 1,
   peakShare: 0,
+  oversizedShare: 0,
+  scriptShare: 0,
 };
 
 function notebook(user: string, atS: number, forS: number, gpus = 1): Notebook {

@@ -3,6 +3,7 @@ import type { GpuAccess, GpuUser } from '../../live/agent/gpu/access.ts';
 import { BLOCK_MB, type MemoryStep } from './day.ts';
 
 export const CONTEXT_MB = 414;
+export const BUSY_PERCENT = 30;
 const BATCH_MS = 1_000;
 
 export class OutOfMemory extends Error {}
@@ -42,6 +43,10 @@ export class Machine implements GpuAccess {
     return users.map(({ id }) =>
       [...this.memoryMb.keys()].filter((gpu) => this.processes.get(id)?.mbOn(gpu)),
     );
+  }
+
+  async busy() {
+    return this.memoryMb.map(() => BUSY_PERCENT);
   }
 
   async freeMb() {

@@ -1,11 +1,13 @@
 import * as assert from 'uvu/assert';
 import type { CellSubmitted } from '../../core/events.ts';
+import type { Policy } from '../../core/policies/policy.ts';
+import { shared } from '../../core/policies/shared.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { Repeats } from '../../live/gateway/cells/repeats.ts';
 import { sweepOf } from '../../live/gateway/jobs/sharing.ts';
 import { virtualSuite } from '../virtual-time.ts';
 import type { MemoryStep } from './day.ts';
-import { CONTEXT_MB } from './machine.ts';
+import { BUSY_PERCENT, CONTEXT_MB } from './machine.ts';
 import { type Kernel, Site } from './site.ts';
 
 const test = virtualSuite('the rules of GPU memory');
@@ -13,8 +15,8 @@ const EMPTY: MemoryStep = { to: 'empty-cache' };
 const load = (mb: number): MemoryStep => ({ to: 'load', mb });
 const batch = (mb: number): MemoryStep => ({ to: 'batch', mb });
 
-async function server(gpusMb = [8_192], canPark = true) {
-  const site = new Site({ gpusMb, reserveMb: 0, canPark });
+async function server(gpusMb = [8_192], canPark = true, policy: Policy = shared) {
+  const site = new Site({ gpusMb, reserveMb: 0, canPark }, policy);
   /** Starts a cell that has run for over a minute, and returns the function that ends it. */
   const train = async (
     kernel: Kernel,
@@ -167,6 +169,27 @@ test('a newcomer prefers room beside a training to a calm GPU that is small or f
     assert.ok(await bob.run([load(2_000)]));
     assert.equal([bob.process.gpu, site.seen], [ann.process.gpu, []]);
   }
+});
+
+test("a host follows a policy file's GPU and order of giving way, and measures loads", async () => {
+  let loads: number[] = [];
+  const { site, train, ann, bob } = await server([8_192, 8_192], true, {
+    ...shared,
+    name: 'mine',
+    gpu(offers) {
+      loads = offers[1]!.processes.map((each) => each.load);
+      return offers[1];
+    },
+    giveWay: (a, b) => b.turn - a.turn,
+  });
+  const stop = await train(ann, [load(2_500)]);
+  ann.devices.watch(1, performance.now());
+  await site.pass(1_000);
+  await stop();
+  await bob.run([load(2_500)]);
+  await site.pass(2_000);
+  assert.ok(await (await site.open()).run([load(3_000)]));
+  assert.equal([site.seen, loads[0]], [['park 1'], BUSY_PERCENT / 100]);
 });
 
 test('a whole GPU is the large one, and a notebook that outgrows the small one gets there', async () => {

@@ -5,12 +5,14 @@ import type { Effect, Execute } from '../../core/effects.ts';
 import type { CellSubmitted, Event } from '../../core/events.ts';
 import { occupiedMb } from '../../core/gpus/handover.ts';
 import { agreesWithState } from '../../core/gpus/processes.ts';
+import type { Policy } from '../../core/policies/policy.ts';
 import { shared } from '../../core/policies/shared.ts';
 import { Core } from '../../core/scheduler.ts';
 import { devicesIn, type MemoryClaim } from '../../core/state/gpu.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { DeviceGuard } from '../../live/agent/gpu/device-guard.ts';
 import type { KernelDevices } from '../../live/agent/gpu/kernel-devices.ts';
+import { claimForHost } from '../../live/gateway/cells/host-claim.ts';
 import { Repeats } from '../../live/gateway/cells/repeats.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { SuspensionsServe } from '../support/suspensions-serve.ts';
@@ -48,7 +50,10 @@ export class Site {
   #measured = '';
   #ticked: Promise<void> | undefined;
 
-  constructor({ gpusMb, reserveMb, canPark }: Pick<Day, 'gpusMb' | 'reserveMb' | 'canPark'>) {
+  constructor(
+    { gpusMb, reserveMb, canPark }: Pick<Day, 'gpusMb' | 'reserveMb' | 'canPark'>,
+    policy: Policy = shared,
+  ) {
     this.canPark = canPark;
     this.machine = new Machine(gpusMb, reserveMb);
     this.guard = new DeviceGuard(gpusMb.length, this.machine, pino({ level: 'silent' }), {
@@ -61,7 +66,7 @@ export class Site {
       gpusPerHost: gpusMb.length,
       parkedMb: PARKED_MB,
     };
-    this.core = Core.create(configFor(shared, server), shared);
+    this.core = Core.create(configFor(policy, server), policy);
     this.post({ kind: 'cluster-started' });
     this.post({ kind: 'host-up', host: 0 });
   }
@@ -118,6 +123,12 @@ export class Site {
     for (const kernel of this.kernels) await kernel.tick();
     this.heartbeat();
     this.#ticked = undefined;
+  }
+
+  claimOf({ execution }: Execute): MemoryClaim | undefined {
+    const { state } = this.core;
+    const kernels = { bySession: (session: number) => ({ id: `${session}` }) };
+    return claimForHost(state, state.executions.slots[execution], kernels);
   }
 
   heartbeat(): void {
@@ -256,7 +267,7 @@ export class Kernel {
       const order = this.orders
         .splice(0, this.orders.findIndex(({ kind }) => kind === 'execute') + 1)
         .pop() as Execute;
-      if (await this.#lease(devicesIn(order.devices), order.cards!.claim)) return order;
+      if (await this.#lease(devicesIn(order.devices), this.#site.claimOf(order))) return order;
       this.#note('yield');
       this.phase = 'idle';
       this.devices.release(this.#cell);

@@ -136,7 +136,15 @@ test('ahead needs fewer GPU-hours than notebookos, and more for a shorter target
 test('ahead keeps no more hosts for cells that were late because their model had to move', () => {
   const learntFrom = (reason: 'migrated' | 'scaled-out', delayMs: number) => {
     const state = ahead.state();
-    const cell = { session: 0, cell: 1, gpuMillis: 1000, ownDelayMs: 0, idleMs: 0, isFirst: false };
+    const cell = {
+      session: 0,
+      cell: 1,
+      gpuMillis: 1000,
+      ownDelayMs: 0,
+      lostMs: 0,
+      idleMs: 0,
+      isFirst: false,
+    };
     ahead.onCell({ ...cell, reason, delayMs }, state, { targetDelayMs: 5_000 });
     return state;
   };

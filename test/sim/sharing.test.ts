@@ -14,7 +14,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { type Cell, jobs, notebooks, runCells } from './run-cells.ts';
 
-/** One GPU of 24 GB, with models that have their full size at once and no peaks. */
+/** One GPU of 24 GB, with models that have their full size at once, no peaks and full load. */
 const SERVER = {
   hosts: 1,
   fixed: true,
@@ -22,6 +22,10 @@ const SERVER = {
   gpuSizeMb: 24_000,
   growthCells: 1,
   peakShare: 0,
+  cellGpuLoad: 1,
+  oversizedShare: 0,
+  scriptShare: 0,
+  stayingShare: 0,
 };
 
 async function run(trace: Trace, modelGb: number, options: PartialConfig = {}, name = 'shared') {
@@ -65,6 +69,57 @@ test('cells that leave the GPU mostly idle do not slow each other', async () => 
   assert.is((await run(BESIDE_TRAINING, 5, { cellGpuLoad: 0.4 })).of('slowed_hours'), 0);
 });
 
+test("a trace's loads are used, unless an option sets one for all cells", async () => {
+  const slowedAt = async (percent: number, cellGpuLoad = 0) => {
+    const cells = { ...BESIDE_TRAINING.cells, utilizationPct: new Uint8Array(4).fill(percent) };
+    const { of } = await run({ ...BESIDE_TRAINING, cells }, 5, { cellGpuLoad });
+    return Math.round(3600 * of('slowed_hours'));
+  };
+  assert.equal([await slowedAt(15), await slowedAt(90), await slowedAt(15, 1)], [0, 18, 22]);
+});
+
+test('nothing is added to a recorded peak', async () => {
+  const sessions = { ...BESIDE_TRAINING.sessions, gpuMemoryMb: [11_500, 11_500] };
+  const habits = { modelSizesFrom: 'trace', peakShare: 1, oversizedShare: 1 } as const;
+  const { of } = await run({ ...BESIDE_TRAINING, sessions }, 5, habits);
+  assert.equal([of('oom_errors'), of('parkings'), of('suspensions')], [0, 0, 0]);
+});
+
+test('the cache of an oversized batch fails a neighbour only under plain sharing', async () => {
+  const trace = notebooks(
+    2000,
+    ...[1, 2, 3, 4, 5].map((user) => cells(100 * user, 1, 100 * user + 20, 1)),
+  );
+  const errors = async (name: string, oversizedShare: number) =>
+    (await run(trace, 1, { oversizedShare }, name)).of('oom_errors');
+  assert.equal([await errors('shared', 1), await errors('plain-sharing', 0)], [0, 0]);
+  assert.ok((await errors('plain-sharing', 1)) > 0);
+});
+
+test('a script holds memory only while it runs, under both rivals', async () => {
+  for (const name of ['shared', 'plain-sharing']) {
+    const secondAt = (second: number) =>
+      run(
+        notebooks(2000, cells(90, 1, 100, 100), cells(second, 100)),
+        14,
+        { scriptShare: 1 },
+        name,
+      );
+    const { of } = await secondAt(300);
+    assert.equal([of('oom_errors'), of('parkings')], [0, 0]);
+    assert.ok((await secondAt(150)).of('oom_errors') > 0);
+  }
+});
+
+test('a cell that failed beside a running one waits for room when it is repeated', async () => {
+  const trace = notebooks(
+    2000,
+    cells(100, 1, 110, 1, 120, 1, 300, 900),
+    cells(200, 1, 210, 1, 400, 1),
+  );
+  assert.is((await run(trace, 12, { growthCells: 3 })).of('oom_errors'), 1);
+});
+
 test('the named policies, and batch jobs, still take whole GPUs', async () => {
   assert.ok((await run(BESIDE_TRAINING, 5, {}, 'fair')).cell('b/1').delayMs > 40_000);
   const { of } = await run(jobs(['a', 0, 50_000, 1], ['b', 0, 50_000, 1]), 1);
@@ -103,6 +158,7 @@ test('a notebook leaves the GPU of a long cell in a pause, unless it cannot move
   assert.equal([moved.of('gpu_moves'), moved.of('slowed_hours')], [1, 0]);
   for (const stays of [
     await run(trace, 5, { gpusPerHost: 2, pinnedShare: 1 }),
+    await run(trace, 5, { gpusPerHost: 2, stayingShare: 1 }),
     await run(trace, 5, { gpusPerHost: 2 }, 'plain-sharing'),
   ])
     assert.ok(stays.of('gpu_moves') === 0 && stays.of('slowed_hours') > 1);
@@ -144,7 +200,7 @@ test('newcomers wait rather than push notebooks in use out to the disk', async (
   const visit = (user: number) =>
     Array.from({ length: 30 }, (_, at): Cell => [100 + 70 * user + 40 * at, 5, 1]);
   const { of } = await run(notebooks(2000, ...[0, 1, 2, 3].map(visit)), 20, { parking: false });
-  assert.ok(of('restarts') <= 8, `${of('restarts')} restarts for 120 cells`);
+  assert.ok(of('restarts') <= 6, `${of('restarts')} restarts for 120 cells`);
 });
 
 test('with little RAM, notebooks whose peaks do not fit together are not ended over and over', async () => {

@@ -14,6 +14,9 @@ const ALSO_SIMULATED: (keyof Config)[] = [
   'releaseAfter',
   'pinnedShare',
   'unparkableShare',
+  'oversizedShare',
+  'scriptShare',
+  'stayingShare',
 ];
 /** A live scheduler reads these too, for its estimates and its metrics. */
 const ALSO_LIVE: (keyof Config)[] = [

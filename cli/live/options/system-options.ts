@@ -39,7 +39,7 @@ import { describedSecond } from './second-gateway.ts';
 export type LoadPolicy = (
   nameOrPath: string,
   layers: readonly PartialConfig[],
-) => Promise<{ policy: Policy; config: Config }>;
+) => Promise<{ policy: Policy; config: Config; warnings?: readonly string[] }>;
 
 const DEFAULT_HOSTS = 4;
 const REPLICAS = 3;
@@ -279,10 +279,7 @@ const LIVE_ROUND_MS = 1_000;
  * no spare hosts by default.
  * @throws NbosError as `load`
  */
-export async function liveConfig(
-  cluster: ClusterFile,
-  load: LoadPolicy,
-): Promise<{ policy: Policy; config: Config }> {
+export async function liveConfig(cluster: ClusterFile, load: LoadPolicy): ReturnType<LoadPolicy> {
   const { policy: name, hosts, config: given, joins, elastic } = cluster;
   const count = Math.max(joins?.most ?? 1, hosts.length);
   const gpusPerHost = joins?.gpusPerHost ?? Math.max(...hosts.map(({ gpus }) => gpus));

@@ -107,7 +107,7 @@ export async function runGateway(
   const damaged: object[] = [];
   const costs = measuredCosts(data, (fields) => damaged.push(fields));
   const measured = { ...described, config: { ...costs, ...described.config } };
-  const { policy, config } = await liveConfig(measured, load);
+  const { policy, config, warnings: unused = [] } = await liveConfig(measured, load);
   const http = httpOf(described, given);
   let { tls } = http;
   let grants = described.grants ?? {};
@@ -119,6 +119,7 @@ export async function runGateway(
   try {
     if (keys !== undefined) await installGatewayKeys(join(data, 'keys'), resolve(keys));
     const log = openLog(data, 'gateway', described.limits);
+    for (const warning of unused) log.warn(warning);
     for (const fields of damaged) log.warn(fields, 'measured GPU costs are ignored');
     if (Object.keys(costs).length > 0) log.info(costs, 'defaults measured by `nbos doctor --gpu`');
     const { joins, invitePort } = described;

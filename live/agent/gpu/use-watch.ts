@@ -104,6 +104,8 @@ export class UseWatch {
     if (users.length === 0) return;
     if (this.#parts.gpus.holders().some((kernel) => kernel !== undefined))
       await this.#pollUtilization();
+    if (this.#parts.gpus.leases.some(({ claim }) => claim?.measuresLoad))
+      this.#parts.shared.foundBusy((await this.#parts.access?.busy?.()) ?? []);
     const moves = this.#sizes.moves;
     const released: { kernel: string; ids: readonly number[] }[] = [];
     this.#released = released;

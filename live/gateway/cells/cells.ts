@@ -30,6 +30,7 @@ import type { Uses } from '../shared.ts';
 import type { Allowance } from './allowance.ts';
 import { executionOf, isSuspended, submittedAtOf } from './core-terms.ts';
 import { CellGpuTypes } from './gpu-type.ts';
+import { claimForHost } from './host-claim.ts';
 import { needFor } from './on-demand.ts';
 import type { Prompts } from './prompts.ts';
 import type { Proposals } from './proposals.ts';
@@ -176,7 +177,8 @@ export class Cells {
     const cell = kernel.cells.get(start.cell);
     const host = hosts.get(kernel.members.get(start.executor)?.host ?? '');
     const waits = cell !== undefined && !couldContinueElsewhere(hosts, kernel, cell, host);
-    const claim = cell && executionOf(loop, cell)?.claim;
+    const claim =
+      cell && claimForHost(loop.core.state, executionOf(loop, cell), this.#options.table);
     return {
       ...start,
       ...(claim && { claim }),

@@ -14,6 +14,7 @@ import type { Uses } from '../shared.ts';
 import type { Allowance } from './allowance.ts';
 import type { Cells } from './cells.ts';
 import { executionOf } from './core-terms.ts';
+import { claimForHost } from './host-claim.ts';
 import { needFor } from './on-demand.ts';
 import type { Prompts } from './prompts.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
@@ -128,7 +129,8 @@ export class Suspensions {
 
   #resume(kernel: LiveKernel, cell: Cell): void {
     const { execution, ticket } = cell;
-    const claim = executionOf(this.#options.loop, cell)?.claim;
+    const { loop, table } = this.#options;
+    const claim = claimForHost(loop.core.state, executionOf(loop, cell), table);
     this.#ask(
       kernel,
       cell,

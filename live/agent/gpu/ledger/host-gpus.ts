@@ -222,7 +222,9 @@ export class HostGpus {
     host = this.view(gpus),
   ): Handover<KernelOnGpus> {
     const own = host.processes.find((each) => each.kernel === kernel) ?? { ...UNBOUND, kernel };
-    const plan = planHandover(host, own, gpus, claim);
+    const listed =
+      claim?.givingWay ?? this.leases.find((each) => each.kernel === kernel)?.claim?.givingWay;
+    const plan = planHandover({ ...host, order: listed && listedFirst(listed) }, own, gpus, claim);
     return { ...plan, steps: plan.steps.filter(({ of }) => of !== own) };
   }
 
@@ -500,6 +502,13 @@ export class HostGpus {
       (_, id) => whole.find(({ devices }) => devices.includes(id))?.kernel,
     );
   }
+}
+
+/** A policy's order of giving way. Kernels that came after the policy was asked are last. */
+function listedFirst(kernels: readonly string[]): GpuHost<KernelOnGpus>['order'] {
+  const rankOf = ({ kernel }: KernelOnGpus): number =>
+    kernels.includes(kernel) ? kernels.indexOf(kernel) : kernels.length;
+  return (a, b) => rankOf(a) - rankOf(b) || a.turn - b.turn;
 }
 
 function keyOf(kernel: string, cell: number): string {

@@ -13,6 +13,8 @@ export type Background = 'nothing' | 'widgets' | 'activity';
 
 /** A parked process does not return in the short gaps between a neighbour's cells. */
 const CALM_MS = 2_000;
+/** The weight of the newest reading in the moving average of a kernel's load. */
+const LOAD_WEIGHT = 0.25;
 
 interface Habits {
   background: Background;
@@ -20,6 +22,8 @@ interface Habits {
   shares: boolean;
   /** Whether its last cell ran out of memory beside neighbours. */
   hasLacked?: boolean;
+  /** See `KeptGpus`. */
+  load?: number;
   /** When it last held a lease or was parked. */
   usedAt: number;
 }
@@ -173,6 +177,16 @@ export class SharedGpus {
     for (const kernel of kernels) this.#gpus.used(kernel);
   }
 
+  /** Takes each GPU's utilization, in percent, for the load of a cell that runs there alone. */
+  foundBusy(percents: readonly (number | undefined)[]): void {
+    for (const [gpu, percent] of percents.entries()) {
+      const [kernel, another] = this.#gpus.leasing(gpu);
+      if (percent === undefined || kernel === undefined || another !== undefined) continue;
+      const { load = percent / 100 } = this.#habits.get(kernel) ?? {};
+      this.note(kernel, { load: load + LOAD_WEIGHT * (percent / 100 - load) });
+    }
+  }
+
   /** Adds what only the driver knows to the record of a process. */
   keptBy(kernel: string): KeptGpus | undefined {
     const kept = this.#gpus.keptBy(kernel);
@@ -180,11 +194,14 @@ export class SharedGpus {
     if (kept === undefined || peakMb === 0) return kept;
     const isWorking = this.#working.includes(kernel) && this.mayWork(kernel);
     const owedMb = this.debts.owedMb(kernel);
+    const load = this.#habits.get(kernel)?.load;
     const isInChildren = this.#gpus.processes.get(kernel)!.visible === undefined;
     return {
       ...kept,
       peakMb,
       ...(owedMb > kept.keptMb && { owedMb }),
+      // The load is rounded, because each change is written to the gateway's journal.
+      ...(load !== undefined && { load: Math.round(10 * load) / 10 }),
       ...(isInChildren && { isInChildren }),
       ...(isWorking && { isWorking }),
     };

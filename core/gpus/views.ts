@@ -1,0 +1,69 @@
+import { shared } from '../policies/shared.ts';
+import type { GpuView, ProcessView } from '../policies/views.ts';
+import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
+import { canShare, devicesOf, type Host } from '../state/host.ts';
+import type { Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import { type GpuHost, occupiedMb, roomMb } from './handover.ts';
+
+/** Shared GPUs and their processes as a policy sees them. Every view is a copy. */
+
+/** The load of a notebook that no host has measured yet: about the mean of published trainings. */
+const UNMEASURED_LOAD = 0.5;
+
+export function loadOf({ gpuUse }: Session): number {
+  return gpuUse?.load ?? UNMEASURED_LOAD;
+}
+
+/** The memory of the GPU that the process `own`, or else a new one, could take at once. */
+export function freeMbOf(host: Host, gpu: number, own?: TrackedProcess): number {
+  return canShare(host, gpu) ? Math.max(0, roomMb(host, gpu, own)) : 0;
+}
+
+/** The view of one GPU, without the process `own`. */
+export function gpuView(state: State, host: Host, gpu: number, own?: TrackedProcess): GpuView {
+  const processes = host.processes
+    .filter((each) => each !== own && each.cards.includes(gpu))
+    .filter((each) => hasCuda(each) || activityOf(state, each) !== 'idle')
+    .map((each) => processView(state, each));
+  return {
+    host: host.id,
+    gpu,
+    memoryMb: host.gpus[gpu]!.memoryMb,
+    freeMb: freeMbOf(host, gpu, own),
+    load: processes.reduce((sum, each) => sum + (each.state === 'running' ? each.load : 0), 0),
+    processes,
+  };
+}
+
+/** The policy's order of giving way; undefined for the built-in one, which hosts know themselves. */
+export function orderOf(state: State): GpuHost<TrackedProcess>['order'] {
+  const { giveWay } = state.policy;
+  if (giveWay === undefined || giveWay === shared.giveWay || !state.lendsMemory) return undefined;
+  return (a, b) =>
+    giveWay(processView(state, a), processView(state, b), state.policyState) ||
+    shared.giveWay(a, b);
+}
+
+function processView(state: State, proc: TrackedProcess): ProcessView {
+  const session = state.sessions[proc.session]!;
+  return {
+    session: session.id,
+    user: session.user,
+    state: activityOf(state, proc),
+    memoryMb: occupiedMb(proc),
+    cacheMb: proc.cacheMb ?? 0,
+    load: loadOf(session),
+    idleSinceMs: session.lastActiveAt,
+    turn: proc.turn,
+    canPark: proc.canPark,
+    canRestart: proc.canRestart,
+  };
+}
+
+function activityOf({ executions, sessions }: State, proc: TrackedProcess): ProcessView['state'] {
+  const cell = proc.isBusy ? executions.slots[sessions[proc.session]!.active] : undefined;
+  if (cell?.state === 'suspended') return 'suspended';
+  if (proc.state === 'parked') return 'parked';
+  return proc.isWorking || (cell !== undefined && devicesOf(cell) !== 0) ? 'running' : 'idle';
+}

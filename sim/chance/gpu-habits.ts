@@ -1,0 +1,100 @@
+import type { Config } from '../../core/config/options.ts';
+import { jobNames, type Trace } from '../../traces/native/trace.ts';
+import { STREAMS, type Stream, uniform } from './draws.ts';
+import { drawLoad } from './gpu-load.ts';
+import type { SessionTraits } from './session-traits.ts';
+
+/** An oversized batch fails within this time, and a script takes longer. */
+const BRIEF_MS = 10_000;
+/** The share of users who empty their cache at once after an oversized batch. A guess. */
+const TIDY_SHARE = 0.5;
+
+interface Cell {
+  readonly session: number;
+  readonly cell: number;
+}
+
+/** Whether the trace has batch jobs without measurements, which get whole GPUs under `shared`. */
+export function needsWholeGpus(trace: Trace, config: Config): boolean {
+  if (config.gpuSharing !== 'managed' || jobNames(trace) === undefined) return false;
+  return config.schedulerRevision < 4 || trace.sessions.gpuMemoryMb === undefined;
+}
+
+/** How notebooks use a shared GPU: as the trace has measured, or else drawn. */
+export class GpuHabits {
+  readonly #trace: Trace;
+  readonly #config: Config;
+  readonly #traits: SessionTraits;
+
+  constructor(trace: Trace, config: Config, traits: SessionTraits) {
+    this.#trace = trace;
+    this.#config = config;
+    this.#traits = traits;
+  }
+
+  /** The share of a GPU's time that the cell uses when it is alone. */
+  load(cell: Cell): number {
+    if (this.leavesGpuUnused(cell)) return 0;
+    if (this.#config.cellGpuLoad > 0) return this.#config.cellGpuLoad;
+    const percent = this.#trace.cells.utilizationPct[this.#indexOf(cell)]!;
+    return percent <= 100 ? percent / 100 : drawLoad(this.#draw(STREAMS.load, cell.session));
+  }
+
+  /** Whether the trace gives the session's highest memory. 0.5.0 took that for a model's size. */
+  hasRecordedPeak(session: number): boolean {
+    return this.#config.schedulerRevision >= 4 && this.#traits.hasTracedSize(session);
+  }
+
+  /** The number of GPU cells over which the notebook's memory grows to its full size. */
+  growthCells(session: number): number {
+    if (this.runsScripts(session)) return 1;
+    const { firstCell } = this.#trace.sessions;
+    const cells = firstCell[session + 1]! - firstCell[session]!;
+    return Math.min(this.#config.growthCells, this.hasRecordedPeak(session) ? cells : Infinity);
+  }
+
+  /** Whether an untested import or an autograd graph forbids moving the notebook by choice. */
+  stays(session: number): boolean {
+    return this.#draw(STREAMS.stays, session) < this.#config.stayingShare;
+  }
+
+  /** Whether the notebook works as with `!python train.py`, and keeps nothing on the GPU. */
+  runsScripts(session: number): boolean {
+    const { shapes, sessions } = this.#trace;
+    return (
+      !this.hasRecordedPeak(session) &&
+      shapes[sessions.shape[session]!]!.gpuMillis <= 1000 &&
+      this.#draw(STREAMS.scripts, session) < this.#config.scriptShare
+    );
+  }
+
+  leavesGpuUnused(cell: Cell): boolean {
+    return this.#isBrief(cell) && this.runsScripts(cell.session);
+  }
+
+  /** Whether the cell tries a batch that no GPU could hold, and so takes all that it can get. */
+  isOversized(cell: Cell): boolean {
+    return (
+      this.#draw(STREAMS.oversized, cell.session, cell.cell) < this.#config.oversizedShare &&
+      this.#isBrief(cell) &&
+      !this.hasRecordedPeak(cell.session) &&
+      !this.runsScripts(cell.session)
+    );
+  }
+
+  emptiesCache(cell: Cell): boolean {
+    return this.isOversized(cell) && this.#draw(STREAMS.tidy, cell.session) < TIDY_SHARE;
+  }
+
+  #isBrief(cell: Cell): boolean {
+    return this.#trace.cells.durationMs[this.#indexOf(cell)]! <= BRIEF_MS;
+  }
+
+  #indexOf({ session, cell }: Cell): number {
+    return this.#trace.sessions.firstCell[session]! + cell;
+  }
+
+  #draw(stream: Stream, session: number, cell = 0): number {
+    return uniform(this.#config.seed, stream, session, cell, 0);
+  }
+}

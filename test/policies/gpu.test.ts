@@ -1,0 +1,115 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import type { PartialConfig } from '../../core/config/options.ts';
+import type { GpuOffer, HostView, PolicyParts } from '../../core/policies/policy.ts';
+import { shared } from '../../core/policies/shared.ts';
+import { adoptPolicy, configFor } from '../../sim/policy-file.ts';
+import { assumedModelsOf } from '../../sim/scenarios.ts';
+import { simulate } from '../../sim/simulate.ts';
+import type { Trace } from '../../traces/native/trace.ts';
+import { synthesize } from '../../traces/synthesize/index.ts';
+import { type Cell, notebooks } from '../sim/run-cells.ts';
+
+const SERVER = { hosts: 1, fixed: true, gpusPerHost: 2, gpuSizeMb: 24_000, ...assumedModelsOf(6) };
+const STEADY = {
+  growthCells: 1,
+  peakShare: 0,
+  oversizedShare: 0,
+  scriptShare: 0,
+  cellGpuLoad: 0.75,
+};
+const at = (second: number, seconds: number): Cell => [second, seconds, 1];
+const JOBS = notebooks(9000, [at(100, 1000)], [at(200, 1000)], [at(300, 1000)]);
+const TRAININGS = { ...JOBS, sessions: { ...JOBS.sessions, gpuMemoryMb: [6_500, 6_500, 6_500] } };
+
+function run(parts: Partial<PolicyParts>, options: PartialConfig = {}, trace: Trace = TRAININGS) {
+  const policy = adoptPolicy({ ...shared, name: 'mine', ...parts });
+  return simulate({
+    trace,
+    policy,
+    config: configFor(policy, SERVER, STEADY, options),
+    check: true,
+  });
+}
+
+test('a cell gets the chosen GPU, and the policy sees true memory and load', async () => {
+  let seen: [GpuOffer, HostView] | undefined;
+  await run({
+    gpu(offers, _cell, { hosts }) {
+      seen = [offers[1]!, hosts[0]!];
+      return offers[1];
+    },
+  });
+  const [{ freeMb, load, processes }, host] = seen!;
+  assert.equal([freeMb, load], [24_000 - 2 * 6_825, 1.5]);
+  assert.equal(
+    processes.map(({ state }) => state),
+    ['running', 'running'],
+  );
+  assert.equal([host.idleVramMb, host.gpus[0]!.freeMb], [24_000 + freeMb, 24_000]);
+});
+
+test('a cell that the policy lets wait starts once its GPU is calm', async () => {
+  const { summary } = await run({
+    gpu: (offers) => offers.find(({ load }) => load === 0) ?? 'wait',
+  });
+  assert.equal([summary['completed'], summary['slowed_hours'], summary['suspensions']], [3, 0, 0]);
+  assert.ok(Number(summary['delay_max_ms']) > 790_000);
+});
+
+test('cells on one host do not retry a cell that waits on another', async () => {
+  const asksBeside = async (length: number): Promise<number> => {
+    let asks = 0;
+    const busy = Array.from({ length }, (_, cell) => at(200 + 10 * cell, 1));
+    const gpu: PolicyParts['gpu'] = (_offers, { session }) => {
+      asks += Number(session === 0);
+      return session === 0 ? 'wait' : undefined;
+    };
+    const options = { hosts: 2, replicas: 1, untilMs: 900_000 };
+    await run({ gpu }, options, notebooks(9000, [at(100, 1)], busy));
+    return asks;
+  };
+  assert.is(await asksBeside(50), await asksBeside(5));
+});
+
+test('idle notebooks give way in the order of the policy', async () => {
+  const trace = notebooks(9000, [at(100, 1), at(500, 1)], [at(200, 1)], [at(300, 1)], [at(400, 1)]);
+  const parkings = async (parts: Partial<PolicyParts>) =>
+    (await run(parts, { gpusPerHost: 1 }, trace)).summary['parkings'];
+  assert.equal(
+    [await parkings({}), await parkings({ giveWay: (a, b) => b.turn - a.turn })],
+    [2, 1],
+  );
+});
+
+test('a file that calls the two functions of shared decides as shared does', async () => {
+  const trace = synthesize({ profile: 'class-run-all', sessions: 12, hours: 24, seed: 1 });
+  const options = { stayingShare: 0.3, peakShare: 0.3 };
+  const { summary } = await run({}, options, trace);
+  const copy = await run(
+    { gpu: (offers, cell) => shared.gpu(offers, cell), giveWay: (a, b) => shared.giveWay(a, b) },
+    options,
+    trace,
+  );
+  assert.ok(Number(summary['parkings']) > 0);
+  assert.equal(copy.summary, summary);
+});
+
+test("a bad choice is reported as the policy's", async () => {
+  const errorOf = (choice: unknown) => run({ gpu: () => choice as undefined }).catch(String);
+  assert.match(String(await errorOf({ host: 0, gpu: 7 })), 'chose GPU 7 of host 0, which was not');
+  assert.match(String(await errorOf(1)), 'gpu() returned 1');
+});
+
+test('a function that is never called is reported, unless it is inherited', async () => {
+  const warned = async (...given: Parameters<typeof run>) => (await run(...given)).warnings.join();
+  assert.not.match(await warned({}), 'never called');
+  assert.match(await warned({ gpu: () => undefined }, {}, JOBS), 'batch jobs get whole GPUs');
+  assert.match(
+    await warned({ executor: () => undefined }),
+    /executor\(\) .* never called .* gpu\(\)/,
+  );
+  assert.match(await warned({ gpu: () => undefined }, { gpuSharing: 'none' }), /gpu\(\) .* never/);
+});
+
+test.run();
