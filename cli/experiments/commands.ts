@@ -50,8 +50,14 @@ const STUDY: OptionTable = {
 /** Flags of `nbos demo --server`. Each of them implies --server. */
 const SERVER: OptionTable = {
   server: flag('simulate people on one server, against plain sharing and culling'),
-  profile: word('how they work: lab (default) or class, each also with -run-all or -mixed'),
-  users: wholeNumber('users', [1, 200], 'people who use the server (default 20)'),
+  profile: word(
+    'how they work: lab or class, each also with -run-all or -mixed (default class-run-all)',
+  ),
+  users: wholeNumber(
+    'users',
+    [1, 200],
+    'people who use the server; 0.4 to 1.6 times as many are tried too (default 20)',
+  ),
   gpus: wholeNumber('gpus', [1, 16], 'GPUs of the server (default 4)'),
   'gpu-gb': amount('gpu-gb', 1, 'memory of each GPU, in GB (default 24)'),
   'model-gb': amount('model-gb', 0, 'size of each model, in GB (default 5)'),
@@ -59,9 +65,9 @@ const SERVER: OptionTable = {
   'gpu-load': wholeNumber(
     'gpu-load',
     [1, 100],
-    'percent of a GPU that a cell keeps busy (default 100)',
+    'percent of a GPU that a cell keeps busy (default: drawn from measured trainings)',
   ),
-  days: wholeNumber('days', [1, 1000], 'days to simulate (default 100)'),
+  days: wholeNumber('days', [1, 1000], 'days to simulate (default 40)'),
 };
 
 const NAMES: OptionTable = {

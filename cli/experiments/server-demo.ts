@@ -1,10 +1,14 @@
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
+import { CARRIES_TEXT, type Crowd, capacityOf } from '../../experiments/builtin/crowds.ts';
 import {
   day,
   heldOutSeeds,
+  OURS,
+  PLAIN,
   serverConfig,
   USUAL_DAYS,
+  USUAL_PROFILE,
   USUAL_SERVER,
 } from '../../experiments/builtin/one-server.ts';
 import {
@@ -13,7 +17,6 @@ import {
   writeServerReport,
 } from '../../experiments/builtin/server-demo.ts';
 import { compare } from '../../experiments/run/compare.ts';
-import { defaultJobs } from '../../experiments/run/memory.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { isPeopleName, PEOPLE_NAMES } from '../../traces/synthesize/people.ts';
 import {
@@ -27,38 +30,69 @@ import {
 } from '../arguments.ts';
 import { startProgress } from '../text/progress.ts';
 
+/** The numbers of people to try first, as multiples of `--users`. */
+const CROWD_FACTORS = [0.4, 0.6, 0.8, 1, 1.2, 1.4, 1.6];
+
 /** `nbos demo --server`: simulates people on one server under NotebookOS and its two rivals. */
 export async function demonstrateServer(given: Arguments): Promise<void> {
   const server = serverOf(given);
   const out = textOf(given, 'out') ?? join('results', 'server');
-  const bar = startProgress('simulating', { unit: 'runs', quiet: isSet(given, 'quiet') });
-  const { runs } = await compare({
-    trace: day(server.profile, server.profile, server.users).spec,
-    policies: DEMO_POLICIES,
-    config: serverConfig(server),
-    seeds: heldOutSeeds(numberOf(given, 'days') ?? USUAL_DAYS).map(
-      (seed) => seed + numberOf(given, 'seed')! - 1,
-    ),
-    resample: true,
-    jobs: defaultJobs(),
-    signal: interruption.signal,
-    onProgress: bar.update,
-  }).finally(bar.end);
-  const unfinished = runs.filter(({ summary }) => summary['completed'] !== summary['cells']).length;
+  const bar = startProgress('simulating', { unit: 'days', quiet: isSet(given, 'quiet') });
+  const seeds = heldOutSeeds(numberOf(given, 'days') ?? USUAL_DAYS).map(
+    (seed) => seed + numberOf(given, 'seed')! - 1,
+  );
+  const crowds = await simulateCrowds(server, seeds, bar.update).finally(bar.end);
+  const unfinished = crowds
+    .flatMap(({ days }) => days)
+    .filter(({ summary }) => summary['completed'] !== summary['cells']).length;
   if (unfinished > 0)
     printNote(given, `warning: ${unfinished} runs did not complete all their cells`);
-  const { finding, table, command } = await writeServerReport(server, runs, out);
+  const { finding, tables, command } = await writeServerReport(server, crowds, out);
+  const texts = tables.map(({ title, columns, rows }) => `${title}\n${textTable(columns, rows)}\n`);
+  const runs = crowds.flatMap(({ users, days }) => (users === server.users ? days : []));
   printResult(
     given,
-    `${finding}\n\n${table.title}\n${textTable(table.columns, table.rows)}\n` +
-      `a picture of one day, and the assumptions: ${join(out, 'report.html')}\n` +
+    `${finding}\n${CARRIES_TEXT}\n\n${texts.join('')}` +
+      `pictures and assumptions: ${join(out, 'report.html')}\n` +
       `your own numbers: ${command}\nthe paper's cluster: npx nbos demo`,
     { out, server, runs },
   );
 }
 
+/** Simulates numbers of people around the server's, and bisects where each policy's capacity ends. */
+async function simulateCrowds(
+  server: DemoServer,
+  seeds: readonly number[],
+  onProgress: (done: number, total: number) => void,
+): Promise<Crowd[]> {
+  const sizes = new Set(CROWD_FACTORS.map((factor) => Math.ceil(factor * server.users)));
+  const crowds: Crowd[] = [];
+  let done = 0;
+  for (const users of sizes) {
+    const policies = users === server.users ? DEMO_POLICIES : [OURS, PLAIN];
+    const { runs } = await compare({
+      trace: day(server.profile, server.profile, users).spec,
+      policies,
+      config: serverConfig(server),
+      seeds,
+      resample: true,
+      // The runs are short, so new workers for each size would spend their time warming up.
+      jobs: 0,
+      signal: interruption.signal,
+      onProgress: (part, all) =>
+        onProgress(Math.floor(seeds.length * (done + part / all)), seeds.length * sizes.size),
+    });
+    done++;
+    for (const policy of policies)
+      crowds.push({ policy, users, days: runs.filter((each) => each.policy === policy) });
+    for (const { most, tooMany } of [OURS, PLAIN].map((policy) => capacityOf(crowds, policy)))
+      if (tooMany !== Infinity) sizes.add(Math.ceil((most + tooMany) / 2));
+  }
+  return crowds;
+}
+
 function serverOf(given: Arguments): DemoServer {
-  const profile = textOf(given, 'profile') ?? 'lab';
+  const profile = textOf(given, 'profile') ?? USUAL_PROFILE;
   if (!isPeopleName(profile))
     throw new NbosError(
       'usage',

@@ -111,7 +111,10 @@ function addStep(program: Program): void {
     'simulate while another program places each cell, over standard input and output',
     {
       trace: word('file or folder of the trace', { demandOption: true }),
-      policy: word('name or file of the policy that decides all else', { default: 'batch-fcfs' }),
+      policy: word(
+        'name or file of the policy that decides all else; with shared, the program chooses GPUs',
+        { default: 'batch-fcfs' },
+      ),
       ...runFlags,
       ...WINDOW_FLAGS,
       ...TRACE_FLAGS,
@@ -155,7 +158,7 @@ function addPlan(program: Program): void {
       users: flag('answer how many users fit on --hosts'),
       wait: word('with --users: the most that a user may wait in a week (default 2h)'),
       policies: word(
-        'names or files, separated by commas (default: reservation,notebookos, and batch-fcfs or with --users fair; with --trace: notebookos,culling,culling-saved,reservation,auto,plain-sharing)',
+        'names or files, separated by commas (default: auto,reservation,notebookos, and batch-fcfs or with --users fair; with --trace: auto,culling,culling-saved,reservation,notebookos,plain-sharing)',
       ),
       seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'workloads to try each number of hosts with', {
         default: '5',

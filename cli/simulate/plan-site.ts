@@ -40,7 +40,7 @@ import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-const POLICIES = 'notebookos,culling,culling-saved,reservation,auto,plain-sharing';
+const POLICIES = 'auto,culling,culling-saved,reservation,notebookos,plain-sharing';
 const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
 /** Replaces TARGET where even an idle server misses it, as when most kernels run few cells. */
 const WAIT_TARGET = { ...TARGET, ...parseTarget(`daily_wait_minutes<${TARGET.dailyWaitMinutes}`) };

@@ -1,7 +1,7 @@
 import { formatDuration, parseDuration } from '../../core/config/duration.ts';
 import { NbosError } from '../../core/errors.ts';
 import { LOCK_OUT_TEXT, parseTarget } from '../../experiments/capacity/target.ts';
-import { tooLittle } from '../../experiments/capacity/too-little.ts';
+import { APART_TEXT, areApart, tooLittle } from '../../experiments/capacity/too-little.ts';
 import { planUsers, type UsersPlan } from '../../experiments/capacity/users.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
@@ -35,7 +35,7 @@ export async function planCrowd(given: Arguments): Promise<void> {
   const target = wanted === undefined ? undefined : parseTarget(wanted);
   const policies = commaList(
     'policies',
-    textOf(given, 'policies') ?? 'reservation,notebookos,fair',
+    textOf(given, 'policies') ?? 'auto,reservation,notebookos,fair',
   );
   for (const policy of policies) await resolvePolicy(policy);
   const layers = await configLayers(flags);
@@ -50,17 +50,21 @@ export async function planCrowd(given: Arguments): Promise<void> {
   });
   const recorded = sessionsByUser(trace).length;
   const also = target === undefined ? '' : `, with ${target.text}`;
-  const text = [
-    `${recorded} users, ${trace.cells.count} cells in ${formatDuration(trace.endMs)}; ${hosts} hosts`,
-    '',
+  const answer = [
     usersText(plans),
     `Users fit if they wait at most ${formatDuration(waitMs)} a week each${also}, for cells to start ` +
       `or to go on. Figures are means of ${seeds} workloads, with users drawn from the recorded ones.`,
     LOCK_OUT_TEXT,
   ];
+  const isApart = areApart(trace);
+  const text = [
+    `${recorded} users, ${trace.cells.count} cells in ${formatDuration(trace.endMs)}; ${hosts} hosts`,
+    '',
+    ...(isApart ? [] : answer),
+  ];
   const seen = { notebooks: trace.sessions.count, cells: trace.cells.count, ms: trace.endMs };
   const lacks = tooLittle(seen, target ?? parseTarget('delay.p99<1h'));
-  const warnings = lacks === '' ? [] : [lacks];
+  const warnings = [lacks, isApart ? APART_TEXT : ''].filter(Boolean);
   text.push(...warnings.map((warning) => `Warning: ${warning}`));
   printResult(given, text.join('\n'), { hosts, waitMs, target, seeds, plans, warnings });
 }

@@ -6,7 +6,7 @@ import {
   shownValue,
   type Target,
 } from '../../experiments/capacity/target.ts';
-import { tooLittle } from '../../experiments/capacity/too-little.ts';
+import { APART_TEXT, areApart, tooLittle } from '../../experiments/capacity/too-little.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
@@ -29,7 +29,7 @@ export async function planCapacity(given: Arguments): Promise<void> {
   const target = parseTarget(demandedText(given, 'target'));
   const policies = commaList(
     'policies',
-    textOf(given, 'policies') ?? 'reservation,notebookos,batch-fcfs',
+    textOf(given, 'policies') ?? 'auto,reservation,notebookos,batch-fcfs',
   );
   for (const policy of policies) await resolvePolicy(policy);
   const { hosts: most = 1000, ...flags } = given;
@@ -54,7 +54,7 @@ export async function planCapacity(given: Arguments): Promise<void> {
     LOCK_OUT_TEXT,
   );
   const lacks = tooLittle({ notebooks: count, cells: trace.cells.count, ms: trace.endMs }, target);
-  const warnings = lacks === '' ? [] : [lacks];
+  const warnings = [lacks, areApart(trace) ? APART_TEXT : ''].filter(Boolean);
   text.push(...warnings.map((warning) => `Warning: ${warning}`));
   printResult(given, text.join('\n'), { target, seeds, plans, warnings });
 }

@@ -23,12 +23,13 @@ export interface Server {
   readonly modelGb: number;
   /** the host's memory, which limits parking; by default that of the default host type */
   readonly ramGb?: number | undefined;
-  /** how busy a cell keeps its GPU; by default the option `cellGpuLoad` */
+  /** how busy a cell keeps its GPU; by default drawn from measured trainings */
   readonly gpuLoadPercent?: number | undefined;
 }
 
 export const USUAL_SERVER: Server = { users: 20, gpus: 4, gpuGb: 24, modelGb: 5 };
-export const USUAL_DAYS = 100;
+export const USUAL_PROFILE: PeopleName = 'class-run-all';
+export const USUAL_DAYS = 40;
 
 /** The studies' seeds start above this number. Never tune a policy on them. */
 const HELD_OUT_SEEDS = 12_000;
@@ -73,4 +74,4 @@ export function goalText(rival: string, wanted: string, found: string, isMet: bo
 }
 
 export const ASSUMPTIONS =
-  'Minutes lost are waiting, suspension, slowdown and repeated cells. Simulated users wait as long as it takes. How much cells slow each other, how their memory grows, and the times to park and restore a model are guesses: none was measured on a GPU.';
+  'Minutes lost are waiting, suspension, slowdown and repeated cells. Simulated users wait as long as it takes. Loads come from published measurements of trainings. How memory grows, how often a batch is oversized, and the times to park and restore a model are guesses.';

@@ -1,15 +1,15 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { minutesText } from '../../sim/record/measures.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import type { PeopleName } from '../../traces/synthesize/people.ts';
 import { barsFigure } from '../figures/index.ts';
-import type { Matrix, OptionSet } from '../matrix/matrix.ts';
+import type { Matrix } from '../matrix/matrix.ts';
 import { type Group, groupsOf } from '../report/comparison.ts';
 import type { Findings, Table } from '../report/findings.ts';
 import type { Study } from '../report/study.ts';
 import type { Interval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
+import { CARRIES_TEXT, type Capacity, capacityOf, capacityText } from './crowds.ts';
 import {
   ASSUMPTIONS,
   CULLING,
@@ -23,37 +23,54 @@ import {
   ramConfig,
   serverConfig,
   USUAL_DAYS,
+  USUAL_PROFILE,
   USUAL_SERVER,
 } from './one-server.ts';
 import { commandOf, policies, type StudyOptions } from './workloads.ts';
 
-const GOAL_LOST_SHARE = 0.5;
-const GOAL_ERROR_SHARE = 0.1;
-/** The variations run on this part of the days. */
-const VARIED_SHARE = 0.2;
-const PART = { goals: 'goals', profiles: 'profiles', assumptions: 'assumptions' } as const;
+const GOAL_CAPACITY_FACTOR = 2;
+/** Without parking or RAM, a full class should lose at most this multiple of plain sharing's time. */
+const GOAL_CRAMPED_FACTOR = 1.2;
+/** The parts other than `capacity` run on this share of the days. */
+const VARIED_SHARE = 0.5;
+const PART = {
+  capacity: 'capacity',
+  profiles: 'profiles',
+  cramped: 'cramped',
+  assumptions: 'assumptions',
+} as const;
+/** The sizes of class that are tried under each policy. */
+const CLASS_SIZES = { [PLAIN]: [11, 12, 13, 14, 15, 16, 17], [OURS]: [18, 20, 22, 24, 26, 28] };
 
-const AS_ASSUMED: OptionSet = { label: 'as assumed', config: {} };
-const VARIATIONS: Readonly<Record<string, PartialConfig>> = {
-  'a cell uses 40 % of a GPU': { cellGpuLoad: 0.4 },
-  'switching costs nothing': { switchingShare: 0 },
-  'no peaks': { peakShare: 0 },
+const AS_ASSUMED = { 'as assumed': {} };
+const BUSY_AND_BOUND = { cellGpuLoad: 1, stayingShare: 1 };
+const TIDY = { peakShare: 0, oversizedShare: 0, scriptShare: 0 };
+const CRAMPED = {
+  'a host with 32 GB of RAM': ramConfig(32),
+  'the driver cannot park': { parking: false },
+};
+/** The assumptions under which the capacity is searched. */
+const EXTREMES = {
+  ...AS_ASSUMED,
+  'full load, no moves': BUSY_AND_BOUND,
+  'no peaks, oversized batches or scripts': TIDY,
+  'all of these, and no parking': { ...BUSY_AND_BOUND, ...TIDY, parking: false },
+};
+const VARIATIONS = {
+  'full load': { cellGpuLoad: 1 },
+  'no notebook moves': { stayingShare: 1 },
   'peaks up to twice the model': { peakShare: 1 },
-  'full size in the first cell': { growthCells: 1 },
-  'an error costs 5 minutes': { oomRetryMs: 300_000 },
   'culling after 10 minutes': { reclaimAfterMs: 600_000 },
-  'disk of 1,000 MB/s': { storeWriteMbPerS: 1_000 },
   'parking four times as slow': {
     parkMs: 4_000,
     unparkMs: 4_000,
     parkGbPerS: 0.75,
     unparkGbPerS: 0.75,
   },
-  'a host with 64 GB of RAM': ramConfig(64),
-  'a host with 32 GB of RAM': ramConfig(32),
-  'the driver cannot park': { parking: false },
-  'half of the notebooks cannot move': { pinnedShare: 0.5 },
+  ...CRAMPED,
 };
+
+type Assumptions = Readonly<Record<string, PartialConfig>>;
 
 /** The `sharing` study: one server against plain sharing, and what the result depends on. */
 export function sharingStudy(options: StudyOptions = {}): Study {
@@ -64,27 +81,33 @@ export function sharingStudy(options: StudyOptions = {}): Study {
       'Leave --trace out, or give your trace to nbos plan or nbos compare.',
     );
   const days = options.seeds ?? USUAL_DAYS;
-  const matrix = (name: string, profiles: PeopleName[], sets: OptionSet[]): Matrix => ({
+  const matrix = (name: string, profiles: PeopleName[], sets: Assumptions): Matrix => ({
     name,
     traces: profiles.map((profile) => day(profile, profile, USUAL_SERVER.users)),
-    policies: name === PART.assumptions ? policies(PLAIN, OURS) : policies(PLAIN, CULLING, OURS),
+    policies: name === PART.profiles ? policies(PLAIN, CULLING, OURS) : policies(PLAIN, OURS),
     clusters: [{ label: 'one server', config: serverConfig(USUAL_SERVER) }],
-    options: sets,
-    seeds: heldOutSeeds(name === PART.goals ? days : Math.ceil(VARIED_SHARE * days)),
+    options: Object.entries(sets).map(([label, config]) => ({ label, config })),
+    seeds: heldOutSeeds(name === PART.capacity ? days : Math.ceil(VARIED_SHARE * days)),
     resample: true,
     cells: 'none',
     reports: ['summary.csv'],
   });
-  const varied = Object.entries(VARIATIONS).map(([label, config]) => ({ label, config }));
-  const largeGpus = { label: 'GPUs of 48 GB', config: { gpuSizeMb: 48_000 } };
+  const capacity = Object.entries(CLASS_SIZES).map(([policy, sizes]) => ({
+    ...matrix(PART.capacity, [], EXTREMES),
+    traces: sizes.map((users) => day(`class of ${users}`, USUAL_PROFILE, users)),
+    policies: policies(policy),
+  }));
   return {
     name: 'sharing',
     title: 'One server against plain sharing',
     matrices: [
-      matrix(PART.goals, ['lab', 'class'], [AS_ASSUMED]),
-      matrix(PART.profiles, ['lab-run-all', 'class-run-all'], [AS_ASSUMED]),
-      matrix(PART.profiles, ['lab-mixed', 'class-mixed'], [largeGpus]),
-      matrix(PART.assumptions, ['lab', 'class'], [AS_ASSUMED, ...varied]),
+      ...capacity,
+      matrix(PART.profiles, ['lab', 'class', 'lab-run-all', 'class-run-all'], AS_ASSUMED),
+      matrix(PART.profiles, ['lab-mixed', 'class-mixed'], {
+        'GPUs of 48 GB': { gpuSizeMb: 48_000 },
+      }),
+      matrix(PART.cramped, ['class'], CRAMPED),
+      matrix(PART.assumptions, ['lab-run-all', 'class-run-all'], VARIATIONS),
     ],
     command: commandOf('sharing', options),
     conclude: async (rows) => conclude(rows),
@@ -101,8 +124,17 @@ function conclude(rows: readonly ResultRow[]): Findings {
         each.trace === trace &&
         each.options === options,
     );
-  const ours = groups.filter(({ policy }) => policy === OURS);
-  const goals = ours.filter(({ part }) => part === PART.goals);
+  const ours = groups.filter(({ policy, part }) => policy === OURS && part !== PART.capacity);
+  const capacities: Table = {
+    name: 'capacity',
+    title: `The largest class that the server carries; under ${OURS}, only even sizes are tried`,
+    isForPeople: true,
+    columns: ['assumptions', OURS, PLAIN],
+    rows: Object.keys(EXTREMES).map((label) => [
+      label,
+      ...capacitiesOf(groups, label).map(capacityText),
+    ]),
+  };
   const table: Table = {
     name: 'sharing',
     title: 'Minutes lost per user and day, and out-of-memory errors per day',
@@ -119,33 +151,44 @@ function conclude(rows: readonly ResultRow[]): Findings {
     ]),
   };
   const unfinished = rows.filter(({ summary }) => summary['completed'] !== summary['cells']).length;
-  const first = goals[0]!;
+  const [mine, plain] = capacitiesOf(groups, Object.keys(AS_ASSUMED)[0]!);
+  const carried = `${capacityText(mine)} against ${capacityText(plain)}`;
   return {
-    finding: `In a ${first.trace} on one server, a user loses ${minutesText(lostBy(first).mean)} minutes a day under ${OURS}, against ${minutesText(lostBy(rivalOf(first, PLAIN)!).mean)} under ${PLAIN}.`,
-    tables: [table],
+    finding: `One server carries a class of ${capacityText(mine)} under ${OURS}, and of ${capacityText(plain)} under ${PLAIN}.`,
+    tables: [capacities, table],
     figures: [
       barsFigure(
         'lost',
         'Minutes lost per user and day',
         'Bars are means over generated days, lines their 95 % bootstrap intervals.',
-        goals.map((own) => ({
-          title: own.trace,
-          unit: 'minutes lost per user and day',
-          values: [OURS, PLAIN, CULLING].map((policy) => ({
-            group: policy,
-            policy,
-            value: lostBy(rivalOf(own, policy)!),
+        ours
+          .filter(({ part }) => part === PART.profiles)
+          .map((own) => ({
+            title: own.trace,
+            unit: 'minutes lost per user and day',
+            values: [OURS, PLAIN, CULLING].map((policy) => ({
+              group: policy,
+              policy,
+              value: lostBy(rivalOf(own, policy)!),
+            })),
           })),
-        })),
       ),
     ],
     lines: [
-      table.title,
-      textTable(table.columns, table.rows),
-      ...goals.flatMap((own) => goalsOf(own, rivalOf(own, PLAIN)!)),
+      ...[capacities, table].flatMap((each) => [each.title, textTable(each.columns, each.rows)]),
+      goalText(
+        PLAIN,
+        `${GOAL_CAPACITY_FACTOR} times the people`,
+        carried,
+        plain.most > 0 && mine.most >= GOAL_CAPACITY_FACTOR * plain.most,
+      ),
+      ...ours
+        .filter(({ part }) => part === PART.cramped)
+        .map((own) => crampedGoal(own, rivalOf(own, PLAIN)!)),
     ],
     remarks: [
       ...(unfinished > 0 ? [`Warning: ${unfinished} runs did not complete all their cells.`] : []),
+      CARRIES_TEXT,
       ASSUMPTIONS,
     ],
   };
@@ -159,16 +202,20 @@ function errorsOf({ rows }: Group): number {
   return meanOver(rows, 'oom_errors').mean;
 }
 
-function goalsOf(own: Group, plain: Group): string[] {
-  const goal = (share: number, what: string, mine: number, theirs: number): string =>
-    goalText(
-      PLAIN,
-      `${share} of the ${what} in the ${own.trace}`,
-      theirs > 0 ? (mine / theirs).toFixed(3) : `${mine} against 0`,
-      mine <= share * theirs,
-    );
-  return [
-    goal(GOAL_LOST_SHARE, 'minutes lost', lostBy(own).mean, lostBy(plain).mean),
-    goal(GOAL_ERROR_SHARE, 'out-of-memory errors', errorsOf(own), errorsOf(plain)),
-  ];
+function capacitiesOf(groups: readonly Group[], label: string): [ours: Capacity, plain: Capacity] {
+  const crowds = groups
+    .filter(({ part, options }) => part === PART.capacity && options === label)
+    // Each student opens one notebook.
+    .map(({ policy, rows }) => ({
+      policy,
+      users: Number(rows[0]!.summary['sessions']),
+      days: rows,
+    }));
+  return [capacityOf(crowds, OURS), capacityOf(crowds, PLAIN)];
+}
+
+function crampedGoal(own: Group, plain: Group): string {
+  const factor = lostBy(own).mean / lostBy(plain).mean;
+  const wanted = `${GOAL_CRAMPED_FACTOR} times the minutes lost (${own.trace}, ${own.options})`;
+  return goalText(PLAIN, wanted, factor.toFixed(2), factor <= GOAL_CRAMPED_FACTOR);
 }

@@ -8,6 +8,7 @@ import type { Table } from '../report/findings.ts';
 import { htmlDocument, tableHtml } from '../report/page.ts';
 import type { PolicySizing, SitePlan, Sizing } from './site-plan.ts';
 import type { Target } from './target.ts';
+import { APART_TEXT } from './too-little.ts';
 
 /** Everything that `nbos plan --trace` reports. */
 export interface SiteReport extends SitePlan {
@@ -30,9 +31,9 @@ const TITLE = 'How many GPU servers do we need?';
 const LOWER_BOUND =
   'Servers and waits are lower bounds: GPU samples miss most short cells, and users may wait many times as long. For a firm answer, record every cell with nbos trace recorder.';
 const LABELS = new Map([
-  ['notebookos', 'NotebookOS'],
+  ['notebookos', 'NotebookOS with whole GPUs'],
   ['fair', 'NotebookOS (policy fair)'],
-  ['shared', 'NotebookOS with shared GPUs'],
+  ['shared', 'NotebookOS'],
   ['plain-sharing', 'Plain sharing'],
   ['culling', 'Stopping idle notebooks'],
   ['culling-saved', 'Saving and stopping idle notebooks'],
@@ -85,6 +86,11 @@ function otherWorkText({ otherWork, hosts }: SiteReport): string {
 function answerOf(report: SiteReport): string[] {
   const { policies, variations, hosts, users } = report;
   const main = policies[0]!;
+  if (report.isApart)
+    return [
+      `No answer: ${APART_TEXT}`,
+      'The tables only replay the notebooks at their recorded times.',
+    ];
   const shared = policies.slice(1).find(({ name }) => name === 'shared');
   const [first, ...others] =
     shared === undefined

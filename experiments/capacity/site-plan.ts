@@ -10,6 +10,7 @@ import { sessionsByUser, withMoreUsers } from '../../traces/native/population.ts
 import type { Trace } from '../../traces/native/trace.ts';
 import { fewest } from './plan.ts';
 import { isMet, parseTarget, type Target } from './target.ts';
+import { areApart } from './too-little.ts';
 import { mostThatFit } from './users.ts';
 
 /** The capacity searches try at most this multiple of the site's current servers and users. */
@@ -63,7 +64,8 @@ export interface Sizing {
 /** How many servers one policy needs, and how many more users it fits on the current servers. */
 export interface PolicySizing extends Sizing {
   /**
-   * How many more users fit on the site's current servers; null if today's users miss the target.
+   * How many more users fit on the site's current servers; null if today's users miss the target,
+   * or if the plan `isApart`.
    */
   readonly moreUsers: number | null;
   /** true if `moreUsers` is the largest number that the search tries, so even more users may fit */
@@ -73,6 +75,8 @@ export interface PolicySizing extends Sizing {
 /** The result of `planSite`: the servers needed under each policy and under changed assumptions. */
 export interface SitePlan {
   readonly users: number;
+  /** true if the notebooks were hardly ever open together, so that the plan adds no users */
+  readonly isApart: boolean;
   readonly policies: readonly PolicySizing[];
   /**
    * Servers that the first policy needs when one assumption, such as model size, is changed at a
@@ -110,7 +114,10 @@ export async function planSite(question: SiteQuestion): Promise<SitePlan> {
   const trials = question.policies.map((policy) => ({ ...question, policy, moreUsers: 0 }));
   const policies: PolicySizing[] = [];
   const variations: Sizing[] = [];
-  const varied = variationsOf(trials[0]!, users);
+  const isApart = areApart(question.trace);
+  const varied = variationsOf(trials[0]!, users).filter(
+    ([, { moreUsers }]) => !isApart || moreUsers === 0,
+  );
   const report = (): void =>
     question.onProgress?.(policies.length + variations.length, trials.length + varied.length);
   for (const trial of trials) {
@@ -123,7 +130,7 @@ export async function planSite(question: SiteQuestion): Promise<SitePlan> {
     const mostHours = worstHours + EXTRA_HOURS_PER_MS * Math.max(DAY_MS, question.trace.endMs);
     const fits = (moreUsers: number): Promise<boolean> =>
       meetsTarget({ ...trial, moreUsers }, question.hosts, mostHours);
-    const moreUsers = (await fits(0)) ? await mostThatFit(users, limit, fits) : null;
+    const moreUsers = !isApart && (await fits(0)) ? await mostThatFit(users, limit, fits) : null;
     const sizing = await size(trial.policy.name, trial);
     policies.push({ ...sizing, moreUsers, isAtLimit: moreUsers === limit });
   }
@@ -131,7 +138,7 @@ export async function planSite(question: SiteQuestion): Promise<SitePlan> {
     report();
     variations.push(await size(name, trial));
   }
-  return { users, policies, variations };
+  return { users, isApart, policies, variations };
 }
 
 function variationsOf(trial: Trial, users: number): [name: string, trial: Trial][] {

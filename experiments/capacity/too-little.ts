@@ -1,4 +1,5 @@
 import { formatDuration } from '../../core/config/duration.ts';
+import type { Trace } from '../../traces/native/trace.ts';
 import type { Target } from './target.ts';
 
 /**
@@ -26,4 +27,21 @@ export function tooLittle(
   ].filter(Boolean);
   if (lacks.length === 0) return '';
   return `the record is too small to size a cluster. It takes at least ${lacks.join('; ')}.`;
+}
+
+/** A record shows people competing only if this share of its notebooks opened beside another. */
+const MIN_TOGETHER_SHARE = 0.25;
+
+export const APART_TEXT =
+  'these notebooks were seldom or never open together, so they do not show how many people a server carries. Record a busy week of your site with nbos trace recorder, or try your numbers with nbos demo --server.';
+
+/** Whether the notebooks ran one after another, as those of one person or of a collection do. */
+export function areApart({ sessions: { count, startMs, endMs } }: Trace): boolean {
+  let together = 0;
+  let openUntil = Number.NEGATIVE_INFINITY;
+  for (let session = 0; session < count; session++) {
+    if (startMs[session]! < openUntil) together++;
+    openUntil = Math.max(openUntil, endMs[session]!);
+  }
+  return together < MIN_TOGETHER_SHARE * count;
 }

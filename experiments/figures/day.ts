@@ -1,95 +1,75 @@
 import * as Plot from '@observablehq/plot';
 import { drawPanel } from './drawing/document.ts';
-import { GRID, INK, LOWERED, RAISED } from './drawing/theme.ts';
+import { GRID, INK, LOWERED } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
-const ACTIVITIES = {
+/** What notebooks do with GPU memory, from the bottom of the chart to its top. */
+const USES = {
+  running: { label: 'running', color: LOWERED },
   idle: { label: 'idle', color: GRID },
-  runs: { label: 'runs', color: LOWERED },
-  slowed: { label: 'runs slowed', color: RAISED },
-  waits: { label: 'waits', color: '#c83603' },
+  parked: { label: 'moved off the GPUs', color: '#107f63' },
+  waiting: { label: 'waiting for memory', color: '#c83603' },
 } as const;
 
-export type Activity = keyof typeof ACTIVITIES;
+export type MemoryUse = keyof typeof USES;
 
-/** What a GPU or a person did from one hour of the day to another. */
-export interface Stretch {
-  readonly lane: string;
-  readonly activity: Activity;
-  readonly from: number;
-  to: number;
+export interface MemorySample {
+  readonly hour: number;
+  readonly gb: Readonly<Record<MemoryUse, number>>;
 }
 
 /** One day on one server under one policy. */
 export interface Day {
-  readonly gpus: readonly string[];
-  readonly people: readonly string[];
-  readonly stretches: readonly Stretch[];
-  readonly errors: readonly { readonly lane: string; readonly hour: number }[];
+  readonly capacityGb: number;
+  readonly samples: readonly MemorySample[];
+  readonly errorHours: readonly number[];
 }
 
-const LANE_HEIGHT = 13;
+interface NamedDay extends Day {
+  readonly name: string;
+  readonly result: string;
+}
 
-/** A panel for each policy, with a lane for each GPU and each person. */
-export function dayFigure(
-  title: string,
-  caption: string,
-  days: readonly (Day & { readonly name: string; readonly result: string })[],
-): Figure {
-  const active = days
-    .flatMap(({ stretches }) => stretches)
-    .filter(({ activity }) => activity !== 'idle');
-  const hours = Math.ceil(active.reduce((most, { to }) => Math.max(most, to), 1));
-  const legend = Object.values(ACTIVITIES).map(({ label, color }) => ({
-    label,
-    style: { color, dash: '' },
-  }));
-  const draw = ({
-    name,
-    result,
-    gpus,
-    people,
-    stretches,
-    errors,
-  }: (typeof days)[number]): string => {
-    const lanes = [...gpus, ' ', ...people];
-    const shown = stretches.filter(({ from }) => from < hours);
-    const bars = Object.entries(ACTIVITIES).map(([activity, { color }]) =>
-      Plot.barX(
-        shown.filter((each) => each.activity === activity),
-        {
-          y: 'lane',
-          x1: 'from',
-          x2: ({ to }: Stretch) => Math.min(to, hours),
-          fill: color,
-          shapeRendering: 'crispEdges',
-        },
-      ),
-    );
-    const crosses = Plot.dot([...errors], {
-      x: 'hour',
-      y: 'lane',
-      symbol: 'times',
-      stroke: INK,
-      strokeWidth: 2,
-      r: 4,
-    });
-    const options = {
-      marginLeft: 60,
-      marginRight: 8,
-      marginTop: 2,
-      marginBottom: 36,
-      x: { domain: [0, hours], label: 'hours since the day began' },
-      y: { domain: lanes, label: null, tickSize: 0, padding: 0.2 },
-      marks: [...bars, crosses],
-    };
-    const height = LANE_HEIGHT * lanes.length + 38;
-    return drawPanel({
-      title: `${title}: ${name}`,
-      words: result,
-      legend,
-      axes: [{ title: name, note: result, height, options }],
-    });
+/** A panel for each policy, with the GPUs' memory over time. The first two share their axes. */
+export function dayFigure(title: string, caption: string, days: readonly NamedDay[]): Figure {
+  const draw = (): string[] =>
+    days.map((day, at) => panel(title, day, at < 2 ? days.slice(0, 2) : [day]));
+  return { name: 'day', title, caption, policies: [], draw };
+}
+
+function panel(title: string, day: NamedDay, peers: readonly Day[]): string {
+  const all = peers.flatMap(({ samples }) => samples);
+  const hours = Math.max(1, ...all.map(({ hour, gb }) => (gb.running + gb.waiting > 0 ? hour : 0)));
+  const totals = all.map(({ gb }) => Object.values(gb).reduce((sum, each) => sum + each));
+  const topGb = 1.08 * Math.max(day.capacityGb, ...totals);
+  const shown = day.samples.filter(({ hour }) => hour <= hours);
+  const layers = Object.entries(USES).flatMap(([use, { color }]) =>
+    shown.map(({ hour, gb }) => ({ hour, color, gb: gb[use as MemoryUse] })),
+  );
+  const options = {
+    marginLeft: 36,
+    marginRight: 10,
+    marginTop: 24,
+    marginBottom: 36,
+    x: { domain: [0, hours], label: 'hours since the day began' },
+    y: { domain: [0, topGb], label: 'GPU memory, GB', ticks: 5 },
+    marks: [
+      Plot.areaY(layers, { x: 'hour', y: 'gb', fill: 'color' }),
+      Plot.ruleY([day.capacityGb], { strokeDasharray: '4 3' }),
+      Plot.text(['all GPUs'], { x: hours, y: day.capacityGb, textAnchor: 'end', dy: -8 }),
+      Plot.dot([...day.errorHours], {
+        x: Plot.identity,
+        y: 0.98 * topGb,
+        symbol: 'times',
+        stroke: INK,
+        r: 4,
+      }),
+    ],
   };
-  return { name: 'day', title, caption, policies: [], draw: () => days.map(draw) };
+  return drawPanel({
+    title: `${title}: ${day.name}`,
+    words: day.result,
+    legend: Object.values(USES).map(({ label, color }) => ({ label, style: { color, dash: '' } })),
+    axes: [{ title: day.name, note: day.result, height: 230, options }],
+  });
 }

@@ -48,12 +48,21 @@ test('the plan takes servers and models from the metrics, and writes its page on
   const { gpuHours, policies, variations } = await plan(...words);
   assert.equal(gpuHours, { owned: 20, held: 20, used: 4 });
   assert.equal([policies[0]!.hosts, policies[3]!.hosts, policies[3]!.moreUsers], [3, 4, 0]);
+  assert.is(policies[0]!.name, 'shared');
   assert.ok(variations.at(-1)!.hosts < 3);
   const page = readFileSync(join(folder, 'plan', 'report.html'), 'utf8');
   assert.match(page, 'NotebookOS needs at least 3 servers instead of 4: a user waits');
   assert.match(page, 'Servers and waits are lower bounds');
   assert.match(page, /Models take 1 GB in 1 of 4 sessions .*, and 1 GB \(the median/);
   await refuses(['plan', ...words], /--replace/);
+});
+
+test('notebooks that were never open together give no capacity', async () => {
+  const table = put(join(folder, 'apart.csv'), 'at,run\n0,60\n90000,60\n200000,60\n');
+  const flags = '--columns submit=at:s,duration=run:s --hosts 1 --gpus-per-host 1 --seeds 1';
+  const text = await works(['plan', '--trace', table, ...flags.split(' ')]);
+  assert.match(text, /^No answer: .* never open together/);
+  assert.not.match(text, /room for|\d or more|as many users/);
 });
 
 test('an imported folder gives the same plan as its originals', async () => {

@@ -1,3 +1,4 @@
+// time-limit: 600 s
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -11,13 +12,21 @@ test('the manual has the figures and pictures of `npm start`; `npm run figure` d
   inFolder(async (dir) => {
     const { status, stdout: printed, stderr } = await ended(start(['demo', '--server'], dir));
     assert.is(status, 0, stderr);
-    for (const name of ['NotebookOS', 'Plain sharing']) {
-      const [, mean, low, high] = new RegExp(`^${name} +(\\S+) \\[(\\S+), (\\S+)\\]`, 'm').exec(
-        printed,
-      )!;
-      assert.match(read(PROJECT_ROOT, 'docs/performance.md'), `| ${mean} [${low}, ${high}] |`);
+    const [capacity] = /a class of \d+ with NotebookOS, and of \d+ with plain sharing/.exec(
+      printed,
+    )!;
+    for (const page of ['README.md', 'docs/performance.md'])
+      assert.match(read(PROJECT_ROOT, page), capacity);
+    for (const users of [12, 20, 28]) {
+      const row = new RegExp(`^ *${users} .*`, 'm').exec(printed)![0].trim().split(/ {2,}/);
+      assert.match(read(PROJECT_ROOT, 'docs/performance.md'), `| ${row.join(' | ')} |`);
     }
-    for (const file of ['day-auto.svg', 'day-plain-sharing.svg'])
+    for (const file of [
+      'people-errors.svg',
+      'people-minutes.svg',
+      'day-auto.svg',
+      'day-plain-sharing.svg',
+    ])
       assert.ok(
         read(dir, 'results/server/figures', file) ===
           read(PROJECT_ROOT, 'experiments/examples', file),
@@ -30,7 +39,7 @@ test("the page ends with a command that simulates the reader's server", () =>
     const flags =
       '--profile class --users 3 --gpus 1 --gpu-gb 16 --model-gb 9 --ram-gb 64 --gpu-load 80';
     const printed = works(['demo', ...flags.split(' '), '--days', '2'], dir);
-    assert.match(printed, 'In a class of 3 with 9 GB models on 1 GPU of 16 GB');
+    assert.match(printed, 'With 9 GB models on 1 GPU of 16 GB, a server carries a class of');
     const page = read(dir, 'results/server/report.html');
     assert.match(page, `npx nbos demo --server ${flags}</code></p></main>`);
     assert.match(page, /per user, [1-9]\d* out-of-memory error/);

@@ -200,9 +200,9 @@ test('the study of sharing judges its goals, and reports a miss', async () => {
   );
   const text = remarks.join('\n');
   // Two people on four GPUs leave a scheduler nothing to gain.
-  assert.match(text, /minutes lost in the pair 0. Found: [\d.]+, MISSED/);
-  assert.match(text, /errors in the pair 0. Found: 0 against 0, met/);
-  assert.match(text, /^pair 3, the driver cannot park +1 +\d/m);
+  assert.match(text, /2 times the people. Found: at least 2 against at least 2, MISSED/);
+  assert.match(text, /minutes lost \(pair 4, the driver cannot park\). Found: [\d.]+, met/);
+  assert.match(text, /^pair 5, the driver cannot park +1 +\d/m);
 });
 
 test('every doubtful default is varied on both sides, and nothing else', () => {

@@ -1,0 +1,44 @@
+import type { Summary } from '../../sim/record/summary.ts';
+import { meanOver } from './one-server.ts';
+
+/** How many people one server carries. */
+
+export const LOST = 'daily_lost_minutes';
+export const ERRORS = 'oom_errors';
+const MAX_ERRORS = 1;
+const MAX_LOST_MINUTES = 10;
+export const CARRIES_TEXT = `A server carries its people while neighbours cause under ${MAX_ERRORS} out-of-memory error a day in all, and a person loses under ${MAX_LOST_MINUTES} minutes on average.`;
+
+/** The simulated days of one number of people under one policy. */
+export interface Crowd {
+  readonly policy: string;
+  readonly users: number;
+  readonly days: readonly { readonly seed: number; readonly summary: Summary }[];
+}
+
+export interface Capacity {
+  /** the most people who were carried, as were all smaller numbers; 0 for none */
+  readonly most: number;
+  /** the fewest people who were not carried; Infinity for none */
+  readonly tooMany: number;
+}
+
+export function capacityOf(crowds: readonly Crowd[], policy: string): Capacity {
+  const own = crowds.filter((each) => each.policy === policy);
+  const tooMany = Math.min(...own.filter((each) => !isCarried(each)).map(({ users }) => users));
+  const fewer = own.map(({ users }) => users).filter((users) => users < tooMany);
+  return { most: Math.max(0, ...fewer), tooMany };
+}
+
+export function capacityText({ most, tooMany }: Capacity): string {
+  if (most === 0) return `under ${tooMany}`;
+  return tooMany === Infinity ? `at least ${most}` : String(most);
+}
+
+function isCarried({ days }: Crowd): boolean {
+  return (
+    days.every(({ summary }) => summary['completed'] === summary['cells']) &&
+    meanOver(days, ERRORS).mean < MAX_ERRORS &&
+    meanOver(days, LOST).mean < MAX_LOST_MINUTES
+  );
+}
