@@ -104,4 +104,29 @@ onPretend(
   },
 );
 
+/** Stands for a full disk: the kernel finds no free space while the file `full` exists. */
+const FULL_DISK = `import os, torch
+os.statvfs = lambda _: os.statvfs_result([4096, 4096, 1 << 30] + [0 if os.path.exists('full') else 1 << 30] * 7)
+open('full', 'w').close()
+print(os.getcwd())`;
+
+ifParking(test)('a parked model that had no room on disk is saved once there is', async () => {
+  const host = await OneHost.up([], 1, []);
+  try {
+    const ann = await host.notebook();
+    const isHeldBack = async () => (await host.system.kernel(ann.id)).pinKinds?.includes('disk');
+    const [folder] = (await ann.printed(FULL_DISK)).split('\n');
+    await ann.printed('w = torch.arange(1 << 20).cuda()');
+    await host.system.until('the model is held back', isHeldBack);
+    await host.evict();
+    await ann.printed('step = 2');
+    rmSync(join(folder!, 'full'));
+    await host.system.until('the model is saved', async () => !(await isHeldBack()));
+    assert.is((await host.system.nbos(['sleep', ann.id, '--force'])).status, 0);
+    assert.match(await ann.printed('print(step, w.is_cuda, w.cpu()[7].item())'), '2 True 7');
+  } finally {
+    await host.stop();
+  }
+});
+
 test.run();

@@ -21,6 +21,7 @@ from ..gpu.cards import CARDS
 from ..gpu.copies import Copies
 from ..kernel import HELPER
 from ..need.reach import names_in, units_reached
+from ..room import NO_DISK
 from .pins import Pin
 
 # Keep this wording: agents and gateways of 0.2 recognize the pin by it.
@@ -74,6 +75,8 @@ class Backlog:
         self.reached: set[str] = set()
         # Ids of units that no cell has named, but that a library or a thread may have changed.
         self.unchecked: set[str] = set()
+        # Ids of the GPU units that the disk had no room for.
+        self.held_back: set[str] = set()
         # Copies made at the end of the last cell.
         self.copies: Copies | None = None
         self.began = 0.0
@@ -134,7 +137,12 @@ class Backlog:
         """Raises PutOff if unsaved large GPU state has no copy in host memory, unless flushing."""
         if self.is_on_cards and self.copies is None and not is_flush:
             raise PutOff
-        return self.for_units(self.reached | self.unchecked if is_flush else self.reached)
+        wanted = self.reached | self.retried()
+        return self.for_units(wanted | self.unchecked if is_flush else wanted)
+
+    def retried(self) -> set[str]:
+        """The held-back units, if they can be read now: from the GPU, or from their copies."""
+        return set() if CARDS.is_parked and self.copies is None else self.held_back
 
     def for_units(self, wanted: set[str] | None) -> Copies:
         """The `Copies` for capturing the GPU units `wanted` (None: all). Reuses existing copies."""
@@ -157,7 +165,12 @@ class Backlog:
         """`goes_on`: the cell still runs, and may touch any unit again."""
         self.unchecked = set() if copies.wanted is None else self.unchecked - copies.wanted
         self.reached = set(registry.units) if goes_on and CARDS.lease else set()
-        self.cells, self.copies, self.failed_seconds = (), None, 0.0
+        self.cells, self.failed_seconds = (), 0.0
+        self.held_back = {key for key, record in registry.index.notable.items()
+                          if record.cards and NO_DISK in record.reasons.values()}
+        # A parked process can save its held-back units only from their copies.
+        if not (self.held_back and self.copies and self.copies.is_complete):
+            self.copies = None
         self.is_on_cards = self.had_lease = self.has_failed = False
 
     def put_off(self, count: int, copies: Copies | None) -> None:
@@ -192,7 +205,7 @@ class Backlog:
             return 'cells'
         if self.cells and CARDS.has_started:
             return 'until-pause'
-        return 'unchecked' if self.unchecked else 'nothing'
+        return 'unchecked' if self.unchecked or self.retried() else 'nothing'
 
     def lag(self) -> list[Pin]:
         """The pin for cells that are not saved yet."""

@@ -237,6 +237,8 @@ def delta_after_cell(reached):
         except PutOff:
             BACKLOG.put_off(HELPER.cell.get('count', 0), copies)
             note_problems()
+    # A new process has made no capture yet, but knows the size of what it has loaded.
+    HELPER.state_bytes = HELPER.state_bytes or REGISTRY.index.nbytes
     pinned = pin_fields([] if CARDS.error else BACKLOG.lag() + HELPER.pins)
     gone = {'isGone': True} if CARDS.error else {}
     return {'units': [], 'dropped': [], **pinned, 'stateBytes': HELPER.state_bytes,
