@@ -92,7 +92,7 @@ function addServing(program: Program, load: LoadPolicy): void {
   addCommand(
     program,
     'up',
-    "serve notebooks with this machine's GPUs, or with simulated ones if it has none",
+    "serve notebooks with this machine's GPUs, or with simulated ones if it has none or plays several hosts",
     UP_FLAGS,
     async (given) => (await import('./serve/up-actions.ts')).serveAll(given, load),
   );

@@ -142,7 +142,7 @@ export class SharedRun {
     const stuckMb = devices.stuckMb();
     const caveat =
       stuckMb > 0
-        ? ` But ${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted; nbos status lists them as stuck.`
+        ? ` But ${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted, as when RAM is short; nbos status lists them as stuck.`
         : '';
     this.#say(
       `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on ${where}. ${advice}${caveat}`,

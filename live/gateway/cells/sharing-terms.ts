@@ -22,6 +22,7 @@ export class SharingTerms {
     if (!lendsMemory || kernel.isJob || cell.attempt === 0) return;
     const usesCuda = cell.usesCuda || Boolean(sessions[kernel.session]?.gpuUse?.neededMb);
     const outcome = outcomeOf(cell, usesCuda && cell.devices.length > 0);
+    if (isCounted(cell.submit)) kernel.own.line.lacksGpuMemory = outcome === 'lacked-memory';
     if (outcome !== 'fine' && !this.#repeats.has(kernel)) this.#repeats.set(kernel, new Repeats());
     const repeats = this.#repeats.get(kernel);
     if (repeats !== undefined && isCounted(cell.submit))

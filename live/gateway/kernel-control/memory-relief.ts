@@ -4,6 +4,7 @@ import {
   type Candidate,
   chooseToEnd,
   type MemoryState,
+  MIN_IDLE_MS,
   type Parking,
 } from '../hosts/memory-plan.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -30,7 +31,7 @@ interface Processes extends Candidate {
 interface Pool extends MemoryState {
   availableMb: number;
   readonly verifyMb: number[];
-  /** Absent for a user's limit, against which parked memory does not count. */
+  /** Absent while no cell needs parking, and for a user's limit, which parking does not use. */
   readonly toPark?: Parking[];
   readonly candidates: Processes[];
 }
@@ -75,13 +76,14 @@ export function reliefEvents(
 function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], moment: Moment) {
   const pools = new Map<string, Pool>();
   const poolOf = new Map<string, Pool>();
+  const isParkingAwaited = awaitsParking(kernels, moment);
   // Agents on one machine report the same memory, which must be freed only once.
   const measured = hosts.filter(({ id, memory }) => memory && moment.view.isHeard(id));
   for (const { id, memory } of measured.sort((a, b) => b.memory!.at - a.memory!.at)) {
     const pool = pools.get(memory!.pool) ?? {
       ...memory!,
       verifyMb: [],
-      toPark: [],
+      ...(isParkingAwaited && { toPark: [] }),
       candidates: [],
     };
     pools.set(memory!.pool, pool);
@@ -103,9 +105,20 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
   return [...pools.values()];
 }
 
-/** Whether a cell waits for GPUs, on a site whose parking is limited only by spare memory. */
-function awaitsParking({ core }: View): boolean {
-  return core.queue.size > 0 && core.config.parking && core.config.parkedMb < 0;
+/**
+ * Whether a cell waits for GPUs, or has just run out of GPU memory and is likely to be repeated, on
+ * a site whose parking is limited only by spare memory.
+ */
+function awaitsParking(
+  kernels: readonly LiveKernel[],
+  { view: { core }, dateMs }: Moment,
+): boolean {
+  if (!core.config.parking || core.config.parkedMb >= 0) return false;
+  return core.queue.size > 0 || kernels.some((each) => hasJustFailed(each, dateMs));
+}
+
+function hasJustFailed({ line, activity }: LiveKernel, dateMs: number): boolean {
+  return line.lacksGpuMemory && dateMs - activity.lastActivityMs < MIN_IDLE_MS;
 }
 
 function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Moment): void {
@@ -116,7 +129,7 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Mom
   const kept = position?.kept;
   // A process that can be parked is stuck only for lack of host memory.
   const isOnlyWay = kept?.state === 'stuck' && !kernel.isNeeded;
-  if (kept?.canPark && kept.state !== 'parked' && awaitsParking(view))
+  if (kept?.canPark && kept.state !== 'parked' && !hasJustFailed(kernel, dateMs))
     pool.toPark?.push({ mb: kept.keptMb, isOnlyWay });
   const mb = position?.memoryMb;
   if (mb === undefined || !ready || kernel.isRetained || cannotSleep(kernel)) return;

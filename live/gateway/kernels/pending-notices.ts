@@ -184,7 +184,7 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
       return `this kernel had to leave its host, and has a new process on ${notice.host}. Its variables ${ONLY_PYTHON}`;
     case 'stayed-awake': {
       const when = notice.host ? `${notice.host} was short of memory` : 'it was idle';
-      return `this kernel could not hibernate while ${when}, because it would have lost ${notice.pin}. Close or delete that when you no longer need it.`;
+      return `this kernel could not hibernate while ${when}. The cause: ${notice.pin}. Close or delete what you no longer need.`;
     }
     case 'left-behind': {
       const what = notice.hasMoved ? 'has moved to another host' : 'has a new process';

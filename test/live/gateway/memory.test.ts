@@ -124,24 +124,26 @@ async function leave(mb: number): Promise<void> {
 const asleep = (): string =>
   [...kit.controlPlane.table].map(({ isAsleep }) => Number(isAsleep)).join('');
 
-scenario('an idle kernel hibernates once a cell waits for a parking', {}, async () => {
-  await notebook(5);
-  const { id } = await notebook(5, SOCKET);
-  const waiter = await notebook(0);
-  const cards = Array.from({ length: kit.agents.gpus }, (_, gpu) => gpu);
-  kit.agents.kept.set(`h1 ${id}`, {
-    state: 'stuck',
-    cards,
-    keptMb: 400,
-    canPark: true,
-    canRestart: false,
+for (const demand of ['waits for a parking', 'has run out of GPU memory'])
+  scenario(`an idle kernel hibernates once a cell ${demand}`, {}, async () => {
+    await notebook(5);
+    const { id } = await notebook(5, SOCKET);
+    const waiter = await notebook(0);
+    const cards = Array.from({ length: kit.agents.gpus }, (_, gpu) => gpu);
+    kit.agents.kept.set(`h1 ${id}`, {
+      state: 'stuck',
+      cards,
+      keptMb: 400,
+      canPark: true,
+      canRestart: false,
+    });
+    await leave(1_200);
+    assert.is(asleep(), '000');
+    if (demand === 'has run out of GPU memory') waiter.kernel.own.line.lacksGpuMemory = true;
+    else new Client('w').attach(kit.controlPlane, waiter.id).run('%%gpus 1\nprint 1');
+    await pause(10_000);
+    assert.is(asleep(), '100');
   });
-  await leave(1_200);
-  assert.is(asleep(), '000');
-  new Client('w').attach(kit.controlPlane, waiter.id).run('%%gpus 1\nprint 1');
-  await pause(10_000);
-  assert.is(asleep(), '100');
-});
 
 scenario('with memory to spare, a kernel hibernates after three days', {}, async () => {
   const { run } = await notebook(3 * DAY_MINUTES + 1);
