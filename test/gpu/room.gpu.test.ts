@@ -37,7 +37,10 @@ onPretend(test, "a cell's script and a job get room too", async () => {
   assert.is(await ann.printed(`import sys\n!{sys.executable} -c "${SCRIPT}"`), '6000');
   await lab.untilState(bob, 'parked');
   await bob.printed('tiny.step()');
-  const job = await lab.host.system.nbos(['run', '--', 'python3', '-c', SCRIPT], 150_000);
+  // A container does not see the test's own directory.
+  const cwd = await ann.printed('import os; print(os.getcwd())');
+  const words = ['run', '--cwd', cwd, '--', 'python3', '-c', SCRIPT];
+  const job = await lab.host.system.nbos(words, 150_000);
   assert.match(job.stdout, /^6000$/m, job.stdout + job.stderr);
 });
 
