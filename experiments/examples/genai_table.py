@@ -1,4 +1,4 @@
-"""Joins the GPU load and memory of Alibaba's GenAI trace into one table, with a row per busy sample.
+"""Joins the GPU load and memory of Alibaba's GenAI trace into a table of its busy samples.
 
 python genai_table.py FOLDER PODS > genai.csv takes the first PODS busy pods, in the order of their
 hashed names. FOLDER has the unpacked files of cluster-trace-v2026-GenAI in alibaba/clusterdata.
