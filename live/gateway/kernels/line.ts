@@ -6,6 +6,8 @@ import type { OutputStreams } from './output-streams.ts';
 export class CellLine implements Line {
   readonly session: number;
   readonly isPerCell: boolean;
+  /** whether the last cell ran out of memory on a GPU that it shared */
+  lacksGpuMemory = false;
   #newest = -1;
   readonly #streams: OutputStreams;
   /** cells that are not answered yet, by cell number, oldest first */
