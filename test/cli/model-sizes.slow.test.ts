@@ -14,6 +14,8 @@ const SCRATCH = scratchFolder();
 const T0 = 1_709_510_400;
 const USERS = 8;
 const SERVER = ['--hosts', '1', '--gpus-per-host', '4'];
+/** Turns off what an assumed model gets on top of its size, and a recorded peak does not. */
+const NO_EXTRAS = ['--set', 'peakShare=0', 'gpuContextMb=0', 'oversizedShare=0', 'scriptShare=0'];
 
 /** A recorder's log: eight people at work with `mb` each, then one cell for each of `brief`. */
 function recorded(mb: number, brief: readonly number[] = []): string {
@@ -40,6 +42,7 @@ async function waitOf(trace: string, ...flags: string[]): Promise<number> {
     '--fixed',
     '--gpu-gb',
     '24',
+    ...NO_EXTRAS,
     '--json',
   ];
   return JSON.parse(await works([...words, ...SERVER, ...flags])).summary.daily_wait_minutes;

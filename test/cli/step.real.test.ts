@@ -53,6 +53,8 @@ test('an invalid or missing answer names its step', () => {
 
 test('under shared, the program chooses among the GPUs on offer', () => {
   const words = [NBOS, 'step', '--trace', lesson, '--policy', 'auto', '--hosts', '1', '--fixed'];
+  // A script would leave no process on its GPU.
+  words.push('--set', 'scriptShare=0');
   const input = '{"host":0,"gpu":5}\n{"host":0,"gpu":9}\n';
   const { stdout, stderr } = spawnSync(process.execPath, words, { input, encoding: 'utf8' });
   const { type, hosts } = JSON.parse(stdout.split('\n')[1]!);

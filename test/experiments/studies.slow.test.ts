@@ -214,7 +214,7 @@ test('every doubtful default is varied on both sides, and nothing else', () => {
     const isNothing = value === 0 || (Array.isArray(value) && value.length === 0);
     if (!isDoubtful || isNothing) assert.equal(mine, [], name);
     else if (typeof value === 'boolean') assert.is(mine.length, 1, name);
-    else if (typeof value === 'number' && 'max' in option && 2 * value > option.max)
+    else if (typeof value === 'number' && 'max' in option && value === option.max)
       assert.is(mine.length, 1, `${name} cannot be doubled`);
     else assert.is(mine.length, 2, `${name} is halved and doubled`);
   }
