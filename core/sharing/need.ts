@@ -17,8 +17,6 @@ import { MAX_MEASURING_MS, sweepMb } from './sweeps.ts';
 const PROMISE_MS = 60_000;
 /** Idle neighbours keep this part of a GPU beside a cell that failed for an unknown reason. */
 const IDLE_SHARE = 0.25;
-/** A cell that has run out of memory once is promised this part of a GPU beyond its size. */
-const REPEAT_SHARE = 0.125;
 
 /** The rules that differ between revisions of the scheduler. */
 interface MemoryRules {
@@ -99,11 +97,6 @@ function claimOf(
   const { gpuMillis } = cell.need;
   const askedMb = gpuMillis < 1000 ? Math.floor((usableMb * gpuMillis) / 1000) : 0;
   if (askedMb > knownMb) return { needMb: askedMb, spareMb: spareFor(askedMb) };
-  // If running cells caused the error, the repeat would fail again unless it waited for more room.
-  if (repeat === 'lacked-memory' && canAllPark(host, gpu, proc)) {
-    const grownMb = Math.max(knownMb, proc.keptMb) + Math.floor(REPEAT_SHARE * memoryMb);
-    return promise(Math.min(usableMb, grownMb));
-  }
   if (hasCuda(proc) || knownMb > 0) return promise(knownMb);
   const siblingMb = Math.min(usableMb, sweepMb(state, cell));
   if (siblingMb > 0) return promise(siblingMb, MAX_MEASURING_MS);
@@ -122,13 +115,6 @@ function comingMb(
   if (proc.state !== 'parked') return neededMb;
   // A suspended cell returns only to what it booked before, or it would be suspended for nothing.
   return Math.max(neededMb, cell.state === 'suspended' ? withMarginMb(proc.keptMb) : proc.keptMb);
-}
-
-/** A promise can end a neighbour that cannot be parked, and a first repeat is no reason for that. */
-function canAllPark({ processes }: Host, gpu: number, own: TrackedProcess): boolean {
-  return processes.every(
-    (each) => each === own || !hasCuda(each) || !occupies(each, gpu) || each.canPark,
-  );
 }
 
 function runningMb({ processes }: Host, gpu: number): number {

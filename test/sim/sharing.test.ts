@@ -111,13 +111,13 @@ test('a script holds memory only while it runs, under both rivals', async () => 
   }
 });
 
-test('a cell that failed beside a running one waits for room when it is repeated', async () => {
+test('a cell that fails beside a running one gets a turn after its second error', async () => {
   const trace = notebooks(
     2000,
     cells(100, 1, 110, 1, 120, 1, 300, 900),
     cells(200, 1, 210, 1, 400, 1),
   );
-  assert.is((await run(trace, 12, { growthCells: 3 })).of('oom_errors'), 1);
+  assert.is((await run(trace, 12, { growthCells: 3 })).of('oom_errors'), 2);
 });
 
 test('the named policies, and batch jobs, still take whole GPUs', async () => {
