@@ -6,7 +6,7 @@ import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
 import { candidatesOfCell } from '../sharing/candidates.ts';
 import { isBackingOff, isUnaffected } from '../sharing/retries.ts';
 import { rebookCells } from '../sharing/review.ts';
-import { type Execution, enterStep } from '../state/execution.ts';
+import { type Execution, enterStep, isDeferred } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { release } from '../state/ledger.ts';
 import { markCell, markKernel, markSharedGpus, takeMarks } from '../state/marks.ts';
@@ -216,7 +216,7 @@ function serveQueue(state: State, host: Host | null, before: Execution | null): 
 function isOutOfReach(state: State, execution: Execution, host: Host | null): boolean {
   if (host === null || !state.sharesGpus || !isUnaffected(state, execution, [host.id]))
     return false;
-  if (execution.isDeferred) return true;
+  if (isDeferred(execution)) return true;
   if (!state.policy.migrates || execution.need.gpuMillis > host.idle.gpuMillis) return true;
   // A cell migrates at most once, as long as its kernel has a GPU to share.
   if (execution.migrations === 0 || !sharesGpu(state, execution)) return false;

@@ -2,7 +2,7 @@ import { suspend } from '../cells/suspension.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { candidatesOfCell } from '../sharing/candidates.ts';
 import { isUnaffected } from '../sharing/retries.ts';
-import type { Execution } from '../state/execution.ts';
+import { type Execution, isDeferred } from '../state/execution.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
@@ -30,7 +30,7 @@ export function makeWay(state: State): void {
   let mayAwait = true;
   for (const cell of waiting.slice(0, MAX_CLAIMANTS)) {
     if (reservations.served.has(cell) || cell.isOverQuota || isHeldBack(state, cell)) continue;
-    if (cell.isDeferred) continue;
+    if (isDeferred(cell)) continue;
     const shares = sharesGpu(state, cell);
     if (shares && canAwaitTimer(state, cell)) {
       reservations.renew(cell);

@@ -1,4 +1,4 @@
-import type { Execution } from '../state/execution.ts';
+import { type Execution, isDeferred } from '../state/execution.ts';
 import { hasCuda } from '../state/gpu.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, longCellsOn } from './candidates.ts';
@@ -17,8 +17,13 @@ export function readyOffer(
 ): Offer | undefined {
   const withoutPolicy = state.config.gpuSharing === 'plain' ? plainOffer : offerOfRevision3;
   const offer = (state.lendsMemory ? chosenOffer : withoutPolicy)(state, cell, candidates);
-  if (offer === 'wait' || cell.isDeferred) cell.isDeferred = offer === 'wait';
-  if (offer === 'wait') return undefined;
+  if (offer === 'wait') {
+    cell.deferredAt = state.now;
+    return undefined;
+  }
+  // A policy's 'wait' holds for the whole moment. Otherwise two cells could take turns at reserving
+  // a GPU, hiding it from each other, and refusing it, without an end.
+  if (cell.deferredAt !== state.now) cell.deferredAt = undefined;
   backOff(state, cell, offer);
   return offer && isDueElseWake(state, offer.candidate.host, offer.readyAt) ? offer : undefined;
 }
@@ -33,7 +38,7 @@ export function wantsOtherHost(
   const { pinned, replicas, stays } = state.sessions[cell.session]!;
   if (!state.policy.migrates || state.up.length <= replicas.length || cell.migrations > 0)
     return false;
-  if (cell.isDeferred || pinned || candidates.some(({ proc }) => !proc.canRestart)) return false;
+  if (isDeferred(cell) || pinned || candidates.some(({ proc }) => !proc.canRestart)) return false;
   if (replicas.some((each) => each.state === 'recovering')) return false;
   if (offer === undefined)
     return isDueElseWake(state, candidates[0]!.host, leaveAt(state, cell, candidates));

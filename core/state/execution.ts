@@ -149,8 +149,8 @@ export interface Execution extends Lease {
   claim: MemoryClaim | undefined;
   /** the sessions on that GPU, as a policy's own `giveWay` sorted them when the cell started */
   givingWay?: readonly number[];
-  /** true while a policy's `gpu` lets the cell wait, although a GPU has room */
-  isDeferred?: boolean;
+  /** when a policy's `gpu` last let the cell wait although a GPU had room, while that holds */
+  deferredAt?: number | undefined;
   /** when a cell that faces a long wait for a host's GPU memory is tried again */
   nextTry?: { readonly at: number; readonly host: number } | undefined;
   /** see `CellSubmitted` */
@@ -221,6 +221,7 @@ function newExecution(slot: number): Execution {
     mayShare: false,
     claim: undefined,
     nextTry: undefined,
+    deferredAt: undefined,
     repeat: undefined,
     sweep: undefined,
     devices: 0,
@@ -282,7 +283,7 @@ export function allocateExecution(table: ExecutionTable): Execution {
   execution.parts = undefined;
   execution.job = undefined;
   execution.turn = undefined;
-  if (execution.isDeferred) execution.isDeferred = false;
+  execution.deferredAt = undefined;
   execution.nextTry = undefined;
   execution.repeat = undefined;
   execution.sweep = undefined;
@@ -317,4 +318,9 @@ export function delayOf(execution: { readonly steps: readonly number[] }): numbe
 /** Whether the cell began without GPUs, called CUDA, and has not been suspended for others. */
 export function isLeasedLate({ reason }: Execution): boolean {
   return reason === 'needed-gpus';
+}
+
+/** Whether the cell waits because the policy's `gpu` has said so. */
+export function isDeferred({ deferredAt }: Execution): boolean {
+  return deferredAt !== undefined;
 }

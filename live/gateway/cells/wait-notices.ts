@@ -234,6 +234,8 @@ export class WaitNotices {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
     if (execution?.state !== 'gpu-wait') return [];
+    if (execution.deferredAt !== undefined)
+      return [`The site's policy "${state.policy.name}" lets it wait, although a GPU has room.`];
     // The forecast knows only turns, so its estimate would be wrong for such a job.
     const pacing = sweepWait(state, execution);
     if (pacing !== '') return [pacing];
