@@ -47,10 +47,9 @@ export class GpuHabits {
 
   /** The number of GPU cells over which the notebook's memory grows to its full size. */
   growthCells(session: number): number {
-    if (this.runsScripts(session)) return 1;
-    const { firstCell } = this.#trace.sessions;
-    const cells = firstCell[session + 1]! - firstCell[session]!;
-    return Math.min(this.#config.growthCells, this.hasRecordedPeak(session) ? cells : Infinity);
+    // A trace does not say which cell reached the peak, so any cell may have.
+    const isWholeAtOnce = this.runsScripts(session) || this.hasRecordedPeak(session);
+    return isWholeAtOnce ? 1 : this.#config.growthCells;
   }
 
   /** Whether an untested import or an autograd graph forbids moving the notebook by choice. */

@@ -85,6 +85,13 @@ test('nothing is added to a recorded peak', async () => {
   assert.equal([of('oom_errors'), of('parkings'), of('suspensions')], [0, 0, 0]);
 });
 
+test('a first cell already takes its recorded peak', async () => {
+  const trace = notebooks(2000, cells(100, 100, 900, 1, 910, 1), cells(150, 100, 1200, 1, 1210, 1));
+  const sessions = { ...trace.sessions, gpuMemoryMb: [20_000, 20_000] };
+  const { of } = await run({ ...trace, sessions }, 5, { modelSizesFrom: 'trace', growthCells: 3 });
+  assert.ok(of('oom_errors') > 0);
+});
+
 test('the cache of an oversized batch fails a neighbour only under plain sharing', async () => {
   const trace = notebooks(
     2000,

@@ -64,7 +64,11 @@ export class AmountColumns {
         // kubectl prints <none> for a resource that a pod does not ask for.
         if (row.text(c) === '<none>' || (this.#mayLack && isMissing(row.text(c))))
           return Number.NaN;
-        row.fail(c, `a number from 0 to ${this.#most}`);
+        const isMeasurement = this.#field === 'gpu_load' || this.#field === 'gpu_memory';
+        row.fail(
+          c,
+          `a number from 0 to ${isMeasurement ? Math.floor(this.#most / scale) : this.#most}`,
+        );
       }
       product *= value;
     }
