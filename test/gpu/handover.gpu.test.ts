@@ -106,7 +106,8 @@ onPretend(
 
 /** Stands for a full disk: the kernel finds no free space while the file `full` exists. */
 const FULL_DISK = `import os, torch
-os.statvfs = lambda _: os.statvfs_result([4096, 4096, 1 << 30] + [0 if os.path.exists('full') else 1 << 30] * 7)
+os.statvfs = lambda _: os.statvfs_result(
+    [4096, 4096, 1 << 30] + [0 if os.path.exists('full') else 1 << 30] * 7)
 open('full', 'w').close()
 print(os.getcwd())`;
 
