@@ -110,7 +110,6 @@ testWithPart(
         (await system.status()).kernels.find((each) => each.id !== id),
       );
       assert.match((await (await system.client(copy.id)).run('print(len(late))')).text, '500000');
-      // The scheduler places a kernel that had lost all its hosts like a new one, on three at once.
       start(ahead[1]!.id);
       assert.match((await client.run('print("late" in globals())')).text, /^False$/m);
     } finally {
