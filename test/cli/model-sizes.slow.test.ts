@@ -14,8 +14,15 @@ const SCRATCH = scratchFolder();
 const T0 = 1_709_510_400;
 const USERS = 8;
 const SERVER = ['--hosts', '1', '--gpus-per-host', '4'];
-/** Turns off what an assumed model gets on top of its size, and a recorded peak does not. */
-const NO_EXTRAS = ['--set', 'peakShare=0', 'gpuContextMb=0', 'oversizedShare=0', 'scriptShare=0'];
+/** Turns off the growth and the extras that an assumed model has, and a recorded peak has not. */
+const NO_EXTRAS = [
+  '--set',
+  'peakShare=0',
+  'gpuContextMb=0',
+  'oversizedShare=0',
+  'scriptShare=0',
+  'growthCells=1',
+];
 
 /** A recorder's log: eight people at work with `mb` each, then one cell for each of `brief`. */
 function recorded(mb: number, brief: readonly number[] = []): string {

@@ -25,7 +25,7 @@ test('a doubtful unit gets a note, and a load above 100 % is refused', async () 
   const { notes } = await loadTrace(table, { columns: `${TIMES},gpu_memory=peak,gpu_load=busy` });
   for (const unit of [':share', ':GB']) assert.match(JSON.stringify(notes), `may need ${unit}`);
   const refusal = await loadTrace(table, { columns: `${TIMES},gpu_load=peak:share` }).catch(String);
-  assert.match(String(refusal), 'from 0 to 100');
+  assert.match(String(refusal), /from 0 to 1\b/);
 });
 
 test('the native format needs only ids, times and GPUs', async () => {
