@@ -32,7 +32,7 @@ export interface KeptGpus {
   readonly keepLevel?: number | undefined;
   /** the kernel's highest memory on one GPU, with its CUDA context. No present rule uses it. */
   readonly peakMb?: number | undefined;
-  /** the share of a GPU's time that its cells were last measured to use, from 0 to 1 */
+  /** the share of a GPU's time that the kernel's cells were last measured to use, from 0 to 1 */
   readonly load?: number | undefined;
   /** set while threads or children of the process compute on its GPUs outside a cell */
   readonly isWorking?: true | undefined;

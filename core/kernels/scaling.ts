@@ -48,7 +48,7 @@ function hostsInUse({ up, hosts }: State): number {
   return up.filter((id) => hosts[id]!.isOwn || hasBusyGpus(hosts[id]!)).length;
 }
 
-/** Whether a replicated kernel waits for hosts, which it would request again once released. */
+/** Whether a replicated kernel waits for hosts. A host released now would be requested again. */
 function awaitsSeveralHosts(state: State): boolean {
   return state.config.replicas > 1 && state.placementQueue.length > 0 && rentsForStandbys(state);
 }

@@ -41,7 +41,7 @@ export function gbText(mb: number): string {
 
 /**
  * The errors of PyTorch, CuPy, JAX, TensorFlow, cuBLAS and the driver, which share no code. A match
- * only explains an error, and counts towards a turn if the user repeats the cell twice.
+ * only explains an error, and counts towards a turn or a larger GPU if the cell is repeated.
  */
 export const OUT_OF_MEMORY =
   /out.?of.?memory|OOM when allocating|failed to allocate memory|ALLOC_FAILED|cudaErrorMemoryAllocation/i;

@@ -279,7 +279,7 @@ export class Provisioning {
     if (gpuType === '' || this.#provisioner === undefined) return;
     const suits = ({ hello }: LiveHost): boolean =>
       matchingGpus(gpuListOf(hello!) ?? {}, gpuType) !== 0;
-    // Deferred, because the scheduler may be in the middle of a step.
+    // Offer the spare host later, because the scheduler may be in the middle of a step.
     queueMicrotask(() => {
       const spare = hosts.free().find(suits);
       if (spare && !hosts.all().some((host) => host.number !== -1 && suits(host)))

@@ -18,9 +18,9 @@ export interface RentalsOptions {
   cloud: Cloud;
   hosts: KnownHosts;
   file: RentalsFile;
-  /** hosts that have joined before; those that are not listed are the site's own */
+  /** hosts that have joined before; those without a rental record are the site's own */
   joined: readonly string[];
-  /** hosts that a gateway without such a list has started and stopped */
+  /** hosts that count as rented because a gateway before 0.6.0 started and stopped them */
   inherited?: readonly string[] | undefined;
   /** Resolves once a standby gateway would find the list as it is now. */
   share?: (() => Promise<void>) | undefined;
@@ -78,7 +78,7 @@ export class Rentals implements Provisioner {
     return machine;
   }
 
-  /** Undefined for a host that was never rented. */
+  /** The record of a host's latest rental; undefined if the host was never rented. */
   get(host: string): Readonly<Rental> | undefined {
     return this.#machines.get(host)?.rental;
   }
