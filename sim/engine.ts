@@ -280,7 +280,7 @@ export class Engine {
     const run = this.cluster.runs[execution]!;
     if (run.ticket !== ticket || run.releaseAt !== at) return; // the event is outdated
     this.cluster.released(execution, run, at);
-    // A script's memory is free once it has ended.
+    // A cell that runs a script, as with `!python train.py`, keeps no GPU memory afterwards.
     if (run.sharedGpu !== -1 && !run.staysOnGpus)
       this.dispatchInBatch({ kind: 'cards-kept', at, container: run.container, kept: undefined });
     this.dispatch({

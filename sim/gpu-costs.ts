@@ -168,7 +168,7 @@ export class GpuCosts {
     return this.#savesAfter(session, cell, workMs, copyMs) ? copyMs : 0;
   }
 
-  /** A site that shares GPUs replies first, and copies the model in the pause that follows. */
+  /** Where GPUs are shared, a cell is answered before its model is copied to host memory. */
   get #copiesAfterReply(): boolean {
     return this.#config.gpuSharing === 'managed' && this.#config.schedulerRevision >= 4;
   }

@@ -77,7 +77,7 @@ export function guardPolicy(policy: Policy, where: string): Policy {
     const own = guarded[name] as Pure | undefined;
     if (own === undefined) continue;
     if (Reflect.get(own, FROM_SHARED) === name) {
-      // The scheduler and the warnings recognise an inherited function by its identity.
+      // Leave hooks inherited from `shared` unwrapped: the scheduler recognises them by identity.
       guarded[name] = Reflect.get(shared, name);
       continue;
     }

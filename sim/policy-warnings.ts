@@ -5,7 +5,7 @@ import type { Policy } from '../core/policies/policy.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import { needsWholeGpus } from './chance/gpu-habits.ts';
 
-/** Warns of each function of the policy's own that the scheduler will not call under `given`. */
+/** Warns of each hook of a user's policy that is never called under the options `given`. */
 export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Trace): string[] {
   const config = resolveConfig(policy.defaults, given);
   const keepsGpus =

@@ -38,7 +38,7 @@ export interface Run {
   ownRate: number;
   /** the GPU that the cell shares; -1 if it shares none */
   sharedGpu: number;
-  /** the share of that GPU's time that the cell uses when it is alone */
+  /** the share of a GPU's time that the cell uses when it runs alone */
   load: number;
   /** the GPU memory that the cell's code takes, with its CUDA context */
   needMb: number;

@@ -50,7 +50,7 @@ export class SharedGpus {
     const { cellGpuLoad, switchingShare } = this.#state.config;
     const busy = [...runs].filter(({ load }) => load > 0);
     if (busy.length <= 1) return 1;
-    // A sum of equal loads would round differently from the product that stored runs used.
+    // Multiply a uniform GPU load: a sum rounds differently, and would change runs of 0.5.0.
     const total = cellGpuLoad * busy.length || busy.reduce((sum, { load }) => sum + load, 0);
     return sharedSpeed(total, switchingShare);
   }
@@ -108,7 +108,10 @@ export class SharedGpus {
     return memoryMb === 0 || run.needMb <= this.#heldMb(run) || run.needMb <= this.roomMb(run);
   }
 
-  /** The memory that neighbours leave to the run. As on a host, a promised context takes none. */
+  /**
+   * The GPU memory that other processes leave to the run. A CUDA context that is booked but not yet
+   * created takes none.
+   */
   roomMb(run: Run): number {
     const { gpus, processes } = this.#state.hosts[run.host]!;
     const gpu = gpus[run.sharedGpu]!;

@@ -71,7 +71,8 @@ export class SharedRuns {
     const isResumed = run.doneMs > 0 || (state.lendsMemory && now > run.startAt);
     if (!isResumed && !gpus.fits(run)) return this.#askForRoom(run, now);
     if (!isResumed && habits.isOversized(run)) {
-      // The batch grows by many allocations, and a host cannot tell that the last one will fail.
+      // Idle neighbours give way even for an oversized batch, because a host cannot tell that the
+      // last of its many allocations will fail.
       const steps = state.lendsMemory && !run.hasCleared ? gpus.planRoom(run, Infinity).steps : [];
       run.hasCleared = true;
       if (steps.length > 0) return this.#giveWay(run, steps, now);

@@ -30,7 +30,7 @@ import {
 } from '../arguments.ts';
 import { startProgress } from '../text/progress.ts';
 
-/** The numbers of people to try first, as multiples of `--users`. */
+/** The group sizes that the server demo simulates first, as multiples of `--users`. */
 const CROWD_FACTORS = [0.4, 0.6, 0.8, 1, 1.2, 1.4, 1.6];
 
 /** `nbos demo --server`: simulates people on one server under NotebookOS and its two rivals. */
@@ -59,7 +59,7 @@ export async function demonstrateServer(given: Arguments): Promise<void> {
   );
 }
 
-/** Simulates numbers of people around the server's, and bisects where each policy's capacity ends. */
+/** Simulates groups of several sizes, and bisects for the largest that each policy can serve. */
 async function simulateCrowds(
   server: DemoServer,
   seeds: readonly number[],
@@ -76,7 +76,7 @@ async function simulateCrowds(
       config: serverConfig(server),
       seeds,
       resample: true,
-      // The runs are short, so new workers for each size would spend their time warming up.
+      // Simulate in this process: new workers for each group size would mostly warm up their JIT.
       jobs: 0,
       signal: interruption.signal,
       onProgress: (part, all) =>

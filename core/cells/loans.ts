@@ -37,7 +37,10 @@ export interface Prospect {
 const WAIT: Prospect = {};
 const MIGRATE: Prospect = { migratesTo: 'changed' };
 
-/** The caller must pass a loan of whole GPUs to `lend`, since their process holds them no longer. */
+/**
+ * Finds GPUs for a waiting cell, or advises a migration. The caller must pass a loan of whole GPUs
+ * to `lend`, because the search may already have unbooked them from the cell's process.
+ */
 export function prospectOf(state: State, session: Session, cell: Execution): Prospect {
   const isSuspended = cell.state === 'suspended';
   if (isSuspended && !mayResume(state, cell)) return WAIT;

@@ -212,7 +212,10 @@ function serveQueue(state: State, host: Host | null, before: Execution | null): 
   );
 }
 
-/** Whether the one host that has changed has no replica of the cell's kernel, and can get none. */
+/**
+ * Whether a change on `host` cannot help the waiting cell, because its kernel has no replica there
+ * and cannot migrate there.
+ */
 function isOutOfReach(state: State, execution: Execution, host: Host | null): boolean {
   if (host === null || !state.sharesGpus || !isUnaffected(state, execution, [host.id]))
     return false;
@@ -238,7 +241,10 @@ function serveReserved(state: State): void {
   }
 }
 
-/** The same for reserved GPUs. A cell's rank may have fallen while others were suspended for it. */
+/**
+ * Serves the waiting cells that have reserved GPUs, whatever their place in the queue. A cell's
+ * rank may have fallen while others were suspended for it.
+ */
 function serveOnReservedGpus(state: State, only: Host | null): void {
   const ids = state.up.flatMap((id) => state.hosts[id]!.gpus.map((gpu) => gpu.reservedFor));
   for (const execution of state.queue.select(({ id }) => ids.includes(id)))

@@ -52,7 +52,7 @@ export function makeWay(state: State): void {
   reservations.apply();
 }
 
-/** Whether the search for a sharing cell's victims can wait for the next timer for turns. */
+/** Whether the search for cells to suspend for `cell` can wait for the periodic `turns` timer. */
 function canAwaitTimer(state: State, cell: Execution): boolean {
   if (awaitsTurnTimer(state, cell)) return true;
   const changed = state.marks.sharedGpus;

@@ -46,7 +46,10 @@ export function newProcess(container: number, session: number): TrackedProcess {
   };
 }
 
-/** A changed copy, for planning. A spread would give V8 a new hidden class, and slow every reader. */
+/**
+ * Copies a process record with changes, for planning. An object spread would give the copy another
+ * hidden class in V8, and slow all code that reads such records.
+ */
 export function processWith(proc: TrackedProcess, change: Partial<TrackedProcess>): TrackedProcess {
   return Object.assign(newProcess(proc.container, proc.session), proc, change);
 }

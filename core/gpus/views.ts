@@ -36,7 +36,7 @@ export function gpuView(state: State, host: Host, gpu: number, own?: TrackedProc
   };
 }
 
-/** The policy's order of giving way; undefined for the built-in one, which hosts know themselves. */
+/** The policy's comparator for evicting idle processes; undefined for the built-in order. */
 export function orderOf(state: State): GpuHost<TrackedProcess>['order'] {
   const { giveWay } = state.policy;
   if (giveWay === undefined || giveWay === shared.giveWay || !state.lendsMemory) return undefined;

@@ -6,7 +6,9 @@ import type { GpuOffer, GpuRequest, Policy, ProcessView } from './policy.ts';
 
 /** A cell that has run this long is expected to go on for long. */
 export const LONG_CELL_MS = 60_000;
-/** A newcomer avoids GPUs with less than this part of the emptiest one's free memory. */
+/**
+ * A notebook of unknown size avoids GPUs with under this share of the emptiest GPU's free memory.
+ */
 const ROOMY_SHARE = 2 / 3;
 
 export const shared = {
@@ -18,12 +20,15 @@ export const shared = {
   giveWay: (a: Pick<ProcessView, 'turn'>, b: Pick<ProcessView, 'turn'>): number => a.turn - b.turn,
 } satisfies Policy;
 
-/** Marks these functions, since a policy file inherits them from its own copy of this module. */
+/**
+ * Marks the hooks of the policy `shared`. A policy file inherits them from its own copy of this
+ * module, so they cannot be recognised by identity.
+ */
 export const FROM_SHARED = Symbol.for('notebookos.shared');
 for (const name of ['executor', 'gpu', 'giveWay'] as const)
   Object.defineProperty(shared[name], FROM_SHARED, { value: name });
 
-/** A notebook stays where it is, unless its long cells lose less by moving to an idle GPU. */
+/** Chooses a cell's GPU: the notebook's current GPU, unless moving to an idle GPU saves time. */
 function gpu(offers: readonly GpuOffer[], cell: GpuRequest): GpuOffer {
   const home = best(
     offers.filter(({ isMove }) => !isMove),
@@ -40,8 +45,8 @@ function gpu(offers: readonly GpuOffer[], cell: GpuRequest): GpuOffer {
 
 function best(offers: readonly GpuOffer[], cell: GpuRequest): GpuOffer | undefined {
   const roomyMb = ROOMY_SHARE * Math.max(...offers.map(({ likelyFreeMb }) => likelyFreeMb));
-  // An error costs a user more than a slow cell does, so room comes before calm. But once all GPUs
-  // are half full, the safer neighbours are idle ones, which can give way.
+  // An out-of-memory error costs more than a slow cell, so free memory ranks above low load. Once
+  // all GPUs are half full, memory that idle notebooks can give up also counts as free.
   const isTight = offers.every((each) => each.isSmall || 2 * each.likelyFreeMb < each.memoryMb);
   const isCramped = (each: GpuOffer): boolean =>
     (each.isSmall || cell.neededMb === 0) &&

@@ -95,7 +95,7 @@ export interface ProcessView {
   readonly load: number;
   /** when the notebook's last cell was answered */
   readonly idleSinceMs: number;
-  /** grows with each use of the host's GPUs, so the longest idle process has the lowest */
+  /** sequence number of the process's last GPU use; the longest idle process has the lowest */
   readonly turn: number;
   readonly canPark: boolean;
   readonly canRestart: boolean;
@@ -105,15 +105,15 @@ export interface ProcessView {
 export interface GpuOffer extends GpuView {
   /** the notebook's process is bound to this GPU */
   readonly isHome: boolean;
-  /** the notebook would restart here, and load its variables */
+  /** true if the notebook must restart and load its variables to use this GPU */
   readonly isMove: boolean;
-  /** estimated time for that move; 0 for none */
+  /** estimated time to move the notebook to this GPU; 0 if no move is needed */
   readonly moveMs: number;
   /** this host ran the notebook's last cell */
   readonly isLast: boolean;
   /** the GPU has under half the memory of its host's largest */
   readonly isSmall: boolean;
-  /** the numbers of idle neighbours that would be parked, and ended */
+  /** how many idle processes would be parked (`parks`) or ended (`ends`) to fit the cell */
   readonly parks: number;
   readonly ends: number;
   /** `freeMb` once parked processes have returned, and new ones have grown; may be negative */
@@ -128,7 +128,7 @@ export interface GpuOffer extends GpuView {
 export interface GpuRequest extends ExecutionView {
   /** GPU memory that the cell is known to need; 0 if unknown */
   readonly neededMb: number;
-  /** see `ProcessView` */
+  /** the share of a GPU's time that the notebook's cells use, from 0 to 1; 0.5 until measured */
   readonly load: number;
   /** run time of the shorter of the notebook's last two GPU cells */
   readonly usualRunMs: number;
@@ -214,7 +214,7 @@ export interface CellOutcome {
   readonly delayMs: number;
   /** the part of `delayMs` that the cell spent waiting for an earlier cell of the same notebook */
   readonly ownDelayMs: number;
-  /** all that the cell took beyond its run time alone, including suspension and slowdown */
+  /** the time that the cell lost to waiting, suspension and slowdown */
   readonly lostMs: number;
   readonly reason: Reason;
   /** how long the notebook had been idle when the cell came */

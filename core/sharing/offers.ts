@@ -102,8 +102,8 @@ export function offersAt(state: State, cell: Execution, candidates: readonly Can
 }
 
 /**
- * Extends a promise by the saves that the cell must wait for. If it expired meanwhile, others would
- * take the room, and the cell would end a second neighbour.
+ * Extends a cell's memory claim by the time that evicted processes need to save. If the claim
+ * expired meanwhile, other cells would take the memory, and a second process would be evicted.
  */
 function outlasting(
   state: State,
@@ -117,7 +117,7 @@ function outlasting(
   return { needMb: claim.needMb, spareMb: claim.spareMb, forMs: claim.forMs + savingMs };
 }
 
-/** Stands for a GPU that the cell may not have before `readyAt`, so that no plan is made yet. */
+/** A placeholder offer, without a handover plan, for a GPU that is barred until `readyAt`. */
 export function laterOffer(candidate: Candidate, readyAt: number): Offer {
   const claim = { needMb: 0, spareMb: 0 };
   return { candidate, claim, steps: [], isOverflow: false, endsOthers: true, readyAt };

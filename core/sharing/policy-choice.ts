@@ -24,10 +24,13 @@ import { uncommittedMb } from './thrashing.ts';
 
 /** Lets the policy choose among the shared GPUs that the scheduler's rules allow. */
 
-/** When a GPU is chosen, each newcomer on it is guessed to take this part of it. */
+/** The share of a GPU's memory that a notebook is assumed to take until it has been measured. */
 const NEWCOMER_SHARE = 0.25;
 
-/** The chosen offer, or else the first that will be ready. Undefined if no GPU has room. */
+/**
+ * The GPU offer that the policy chooses for the cell or, if none is ready, the offer that will be
+ * ready first. Undefined if no GPU has room.
+ */
 export function chosenOffer(
   state: State,
   cell: Execution,

@@ -21,8 +21,8 @@ export function readyOffer(
     cell.deferredAt = state.now;
     return undefined;
   }
-  // A policy's 'wait' holds for the whole moment. Otherwise two cells could take turns at reserving
-  // a GPU, hiding it from each other, and refusing it, without an end.
+  // A policy's 'wait' holds until the clock advances. Otherwise two cells could loop for ever, each
+  // reserving a GPU and then refusing it.
   if (cell.deferredAt !== state.now) cell.deferredAt = undefined;
   backOff(state, cell, offer);
   return offer && isDueElseWake(state, offer.candidate.host, offer.readyAt) ? offer : undefined;

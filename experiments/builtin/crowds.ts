@@ -1,7 +1,7 @@
 import type { Summary } from '../../sim/record/summary.ts';
 import { meanOver } from './one-server.ts';
 
-/** How many people one server carries. */
+/** Finds how many people one server can serve within the limits on errors and lost time. */
 
 export const LOST = 'daily_lost_minutes';
 export const ERRORS = 'oom_errors';
@@ -17,9 +17,9 @@ export interface Crowd {
 }
 
 export interface Capacity {
-  /** the most people who were carried, as were all smaller numbers; 0 for none */
+  /** the largest group size up to which all sizes met the limits; 0 for none */
   readonly most: number;
-  /** the fewest people who were not carried; Infinity for none */
+  /** the smallest group size that exceeded the limit on errors or lost time; Infinity for none */
   readonly tooMany: number;
 }
 

@@ -31,7 +31,7 @@ import { commandOf, policies, type StudyOptions } from './workloads.ts';
 const GOAL_CAPACITY_FACTOR = 2;
 /** Without parking or RAM, a full class should lose at most this multiple of plain sharing's time. */
 const GOAL_CRAMPED_FACTOR = 1.2;
-/** The parts other than `capacity` run on this share of the days. */
+/** The share of the days that the sharing study simulates outside its search for capacity. */
 const VARIED_SHARE = 0.5;
 const PART = {
   capacity: 'capacity',
@@ -49,7 +49,7 @@ const CRAMPED = {
   'a host with 32 GB of RAM': ramConfig(32),
   'the driver cannot park': { parking: false },
 };
-/** The assumptions under which the capacity is searched. */
+/** The sets of simulator options under which the study searches for a server's largest class. */
 const EXTREMES = {
   ...AS_ASSUMED,
   'full load, no moves': BUSY_AND_BOUND,

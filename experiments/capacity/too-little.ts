@@ -29,7 +29,7 @@ export function tooLittle(
   return `the record is too small to size a cluster. It takes at least ${lacks.join('; ')}.`;
 }
 
-/** A record shows people competing only if this share of its notebooks opened beside another. */
+/** A trace shows contention only if this share of its notebooks opened while another was open. */
 const MIN_TOGETHER_SHARE = 0.25;
 
 export const APART_TEXT =

@@ -105,7 +105,7 @@ class SharingEnv(StepEnv):
 
     def answers(self) -> dict[int, dict | str]:
         gpus = {each["gpu"]: {"host": 0, "gpu": each["gpu"]} for each in self.message["offers"]}
-        # On an idle server, nothing would end the wait.
+        # On an idle server, no event would wake a cell that is told to wait.
         return {**gpus, self.gpus: "wait"} if self.message["running"] else gpus
 
     def observe(self, observation: np.ndarray) -> None:

@@ -4,7 +4,7 @@ import { STREAMS, type Stream, uniform } from './draws.ts';
 import { drawLoad } from './gpu-load.ts';
 import type { SessionTraits } from './session-traits.ts';
 
-/** An oversized batch fails within this time, and a script takes longer. */
+/** Only cells up to this long may have an oversized batch, and only longer ones run scripts. */
 const BRIEF_MS = 10_000;
 /** The share of users who empty their cache at once after an oversized batch. A guess. */
 const TIDY_SHARE = 0.5;
@@ -40,7 +40,7 @@ export class GpuHabits {
     return percent <= 100 ? percent / 100 : drawLoad(this.#draw(STREAMS.load, cell.session));
   }
 
-  /** Whether the trace gives the session's highest memory. 0.5.0 took that for a model's size. */
+  /** Whether the trace gives the session's peak GPU memory, which 0.5.0 read as a model's size. */
   hasRecordedPeak(session: number): boolean {
     return this.#config.schedulerRevision >= 4 && this.#traits.hasTracedSize(session);
   }

@@ -22,7 +22,7 @@ const HOUR_MS = 3_600_000;
  * time of 0 means that the time is missing, not 1 January 1970.
  */
 const SURELY_A_DATE = 1e9;
-/** A column of GPU memory without a larger value is probably in GB. */
+/** A column of GPU memory whose values never exceed this number is probably in GB, not MB. */
 const MAX_LIKELY_GB = 200;
 const MOMENTS = ['submit', 'start', 'end', 'deadline'] as const;
 
