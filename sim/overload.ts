@@ -2,7 +2,6 @@ import { hostBoundsOf, hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { State } from '../core/state/state.ts';
-import { gpuTimeOf } from '../traces/native/measures.ts';
 import { peakReservedGpus } from '../traces/native/sample.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
 
@@ -33,6 +32,7 @@ export function overloadWarnings(
   policy: Policy,
   config: Config,
   notes: readonly ImportNote[],
+  busyGpuMs: number,
 ): string[] {
   const warnings: string[] = [];
   const gpus = gpuCapacity(config, hostTypesOf(config));
@@ -43,7 +43,6 @@ export function overloadWarnings(
         'they will be rejected',
     );
   }
-  const busyGpuMs = gpuTimeOf(trace).busyGpuMs;
   const offered = trace.endMs === 0 ? 0 : busyGpuMs / (gpus * trace.endMs);
   if (offered > 1) {
     warnings.push(

@@ -7,6 +7,7 @@ import { optionsOf } from '../core/state/state.ts';
 import { TraceBuilder } from '../traces/native/build.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import { configFor } from './policy-file.ts';
+import { modelsOf } from './scenarios.ts';
 import { type RunResult, simulate } from './simulate.ts';
 
 /**
@@ -96,25 +97,30 @@ function workload(sessions: number, cells: number, sizes: readonly number[]): Tr
   return builder.build({ name: 'suite', source: 'policy suite', licence: 'MIT' });
 }
 
-function play(
+interface CheckedRun extends RunResult {
+  /** the number of cells in the workload, including any that were never submitted */
+  readonly traceCells: number;
+}
+
+async function play(
   policy: Policy,
   trace: Trace,
   signal: AbortSignal | undefined,
   layer: PartialConfig,
-): Promise<RunResult> {
+): Promise<CheckedRun> {
   const untilMs = MOST_DAYS * 1_440 * MINUTE_MS;
   const config = configFor(policy, { hosts: 6, minHosts: 1, bufferHosts: 1, untilMs }, layer);
-  return simulate({ trace, policy, config, check: true, signal });
+  const result = await simulate({ trace, policy, config, check: true, signal });
+  return { ...result, traceCells: trace.cells.count };
 }
 
 /**
  * Checks that every cell completed or ended in a status listed in `may`. Returns '' or the fault.
  */
-function allAnswered({ summary, warnings }: RunResult, may: readonly string[] = []): string {
-  const stuck = warnings.find((warning) => warning.includes('cannot drain'));
-  if (stuck !== undefined) return stuck;
-  if (Number(summary['unfinished']) > 0)
-    return `${summary['unfinished']} of ${summary['cells']} cells are unfinished after ${MOST_DAYS} simulated days: does the policy make them wait for ever?`;
+function allAnswered({ summary, traceCells }: CheckedRun, may: readonly string[] = []): string {
+  const unfinished = Number(summary['unfinished']) + traceCells - Number(summary['cells']);
+  if (unfinished > 0)
+    return `${unfinished} of ${traceCells} cells are unfinished after ${MOST_DAYS} simulated days: does the policy make them wait for ever?`;
   for (const state of ['aborted', 'rejected'])
     if (Number(summary[state]) > 0 && !may.includes(state))
       return `${summary[state]} of ${summary['cells']} cells ended ${state}`;
@@ -150,6 +156,7 @@ const CHECKS: readonly Check[] = [
     run: async (policy, signal) =>
       allAnswered(await play(policy, workload(6, 4, [0.25, 0, 0.5, 1]), signal, {})),
   },
+  { name: 'no cell starves, whatever its GPU load and memory', run: starvesNoCell },
   {
     name: 'a fixed cluster is enough',
     run: async (policy, signal) =>
@@ -187,6 +194,27 @@ const CHECKS: readonly Check[] = [
   { name: 'order compares consistently', run: consistentOrder },
   { name: 'rate is a positive number', run: positiveRate },
 ];
+
+/**
+ * Runs very light and very heavy notebooks on too few GPUs. A policy with a threshold on load or
+ * memory may refuse such a cell even an idle GPU. Returns '' or a description of the failure.
+ */
+async function starvesNoCell(policy: Policy, signal: AbortSignal | undefined): Promise<string> {
+  const hosts = Math.max(3, policy.defaults.replicas ?? 1);
+  const site = { hosts, fixed: true, gpusPerHost: 1, gpuSizeMb: 24_000 };
+  const trace = workload(hosts + 2, 5, [1]);
+  for (const [percent, gb] of [
+    [5, 1],
+    [100, 1],
+    [5, 23],
+  ] as const) {
+    const layer = { ...site, ...modelsOf(gb), cellGpuLoad: percent / 100 };
+    const fault = allAnswered(await play(policy, trace, signal, layer));
+    if (fault !== '')
+      return `at ${percent} % load, with ${gb} GB models on GPUs of 24 GB, ${fault}`;
+  }
+  return '';
+}
 
 /**
  * Checks that the policy's `order` is a valid comparator: it returns a finite number, whose sign

@@ -3,14 +3,12 @@ import type { PartialConfig } from '../core/config/options.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { Trace } from '../traces/native/trace.ts';
-import { needsWholeGpus } from './chance/gpu-habits.ts';
+import { allowsSharing, needsWholeGpus } from './chance/gpu-habits.ts';
 
 /** Warns of each hook of a user's policy that is never called under the options `given`. */
 export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Trace): string[] {
   const config = resolveConfig(policy.defaults, given);
-  const keepsGpus =
-    policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds;
-  const sharesGpus = keepsGpus && config.gpuSharing !== 'none';
+  const sharesGpus = allowsSharing(policy, config);
   const isManaged = sharesGpus && config.gpuSharing === 'managed' && config.schedulerRevision >= 4;
   const hasJobs = trace !== undefined && needsWholeGpus(trace, config);
   const withoutSharing = isManaged

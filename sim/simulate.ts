@@ -4,12 +4,14 @@ import type { Config, HostType } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { State } from '../core/state/state.ts';
+import { counted } from '../core/text.ts';
 import { checkConfig } from '../traces/files/config.ts';
 import { type Oracle, oracleOf } from '../traces/inspect/oracle.ts';
 import { NoteList } from '../traces/native/notes.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
 import { Engine } from './engine.ts';
 import { fitToCluster } from './fit.ts';
+import { gpuDemandOf } from './gpu-demand.ts';
 import { everyoneWaits, overloadWarnings } from './overload.ts';
 import { policyWarnings } from './policy-warnings.ts';
 import { Output, type OutputOptions } from './record/output.ts';
@@ -63,7 +65,7 @@ export interface RunResult {
   readonly warnings: readonly string[];
   /**
    * notes on cells that no single host could hold, and that were therefore dropped, shrunk, spread
-   * over several hosts or rejected
+   * over several hosts or rejected, and on GPU loads that the trace leaves blank
    */
   readonly notes: readonly ImportNote[];
   readonly timings: RunTimings;
@@ -84,7 +86,12 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
   checkRunnable(policy, config, options.trace);
   const notes = new NoteList();
   const trace = fitToCluster(options.trace, policy, config, notes);
-  const warnings = overloadWarnings(trace, policy, config, notes.list());
+  const { busyGpuMs, blankLoads } = gpuDemandOf(trace, policy, config);
+  if (blankLoads > 0 && !options.importNotes?.some(({ code }) => code === 'gpu-load-missing')) {
+    const message = `a GPU load is drawn for ${counted(blankLoads, 'cell')} without gpu_utilization_pct`;
+    notes.add('gpu-load-missing', message, '', blankLoads);
+  }
+  const warnings = overloadWarnings(trace, policy, config, notes.list(), busyGpuMs);
   warnings.push(...policyWarnings(policy, config, trace));
   for (const warning of warnings) options.onWarning?.(warning);
   const oracle = oracleOf(trace);
@@ -109,7 +116,7 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
     const driven = performance.now();
     const { state } = engine.core;
     const endMs = endOf(state, trace, config);
-    const late = closeRun(engine, recorder, config, endMs);
+    const late = closeRun(engine, recorder, config, endMs, trace.cells.count);
     late.push(...(targets.timeline?.warnings() ?? []));
     late.push(...(engine.cluster.shared?.warnings() ?? []));
     for (const warning of late) options.onWarning?.(warning);
@@ -255,7 +262,13 @@ function endOf(state: State, trace: Trace, config: Config): number {
  * Records the cells left unfinished at the end. Returns a warning if any are stuck, that is,
  * unfinished although the run had no time limit.
  */
-function closeRun(engine: Engine, recorder: Recorder, config: Config, cutAt: number): string[] {
+function closeRun(
+  engine: Engine,
+  recorder: Recorder,
+  config: Config,
+  cutAt: number,
+  traceCells: number,
+): string[] {
   const { state } = engine.core;
   recorder.finish();
   const before = recorder.unfinished;
@@ -267,8 +280,12 @@ function closeRun(engine: Engine, recorder: Recorder, config: Config, cutAt: num
   });
   const stuck = recorder.unfinished - before;
   if (stuck === 0 || config.untilMs > 0) return [];
+  const unsent = traceCells - engine.workload.submitted;
   return [
     `the run cannot drain: ${stuck} cells wait for something that will never come ` +
-      `(${state.queue.size} for GPUs, ${state.placementQueue.length} kernels for hosts)`,
+      `(${state.queue.size} for GPUs, ${state.placementQueue.length} kernels for hosts)` +
+      (unsent > 0
+        ? `, so their users never submitted ${unsent} of the trace's ${traceCells} cells`
+        : ''),
   ];
 }

@@ -14,6 +14,7 @@ import {
 import {
   DEMO_POLICIES,
   type DemoServer,
+  TIE_TEXT,
   writeServerReport,
 } from '../../experiments/builtin/server-demo.ts';
 import { compare } from '../../experiments/run/compare.ts';
@@ -52,7 +53,7 @@ export async function demonstrateServer(given: Arguments): Promise<void> {
   const runs = crowds.flatMap(({ users, days }) => (users === server.users ? days : []));
   printResult(
     given,
-    `${finding}\n${CARRIES_TEXT}\n\n${texts.join('')}` +
+    `${finding}\n${CARRIES_TEXT}\n${TIE_TEXT}\n\n${texts.join('')}` +
       `pictures and assumptions: ${join(out, 'report.html')}\n` +
       `your own numbers: ${command}\nthe paper's cluster: npx nbos demo`,
     { out, server, runs },

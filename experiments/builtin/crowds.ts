@@ -5,8 +5,8 @@ import { meanOver } from './one-server.ts';
 
 export const LOST = 'daily_lost_minutes';
 export const ERRORS = 'oom_errors';
-const MAX_ERRORS = 1;
-const MAX_LOST_MINUTES = 10;
+export const MAX_ERRORS = 1;
+export const MAX_LOST_MINUTES = 10;
 export const CARRIES_TEXT = `A server carries its people while neighbours cause under ${MAX_ERRORS} out-of-memory error a day in all, and a person loses under ${MAX_LOST_MINUTES} minutes on average.`;
 
 /** The simulated days of one number of people under one policy. */

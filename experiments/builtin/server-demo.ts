@@ -14,7 +14,16 @@ import { writeCsv } from '../report/csv.ts';
 import { recordDay } from '../report/day-recorder.ts';
 import type { Table } from '../report/findings.ts';
 import { figureHtml, htmlDocument, tableHtml } from '../report/page.ts';
-import { CARRIES_TEXT, type Crowd, capacityOf, capacityText, ERRORS, LOST } from './crowds.ts';
+import {
+  CARRIES_TEXT,
+  type Crowd,
+  capacityOf,
+  capacityText,
+  ERRORS,
+  LOST,
+  MAX_ERRORS,
+  MAX_LOST_MINUTES,
+} from './crowds.ts';
 import {
   ASSUMPTIONS,
   CULLING,
@@ -46,6 +55,8 @@ const NAMES = {
 } as const;
 export const DEMO_POLICIES = [OURS, PLAIN, CULLING] as const;
 const WORST = 'worst_user_daily_lost_minutes';
+export const TIE_TEXT =
+  'With room to spare, the two only tie. Other assumptions about load, memory peaks and the driver can also shrink a gain to a tie.';
 const RIVALS =
   'Under plain sharing, everybody picks the emptiest GPU, and idle kernels are culled after an hour. Under reserving, each notebook holds a GPU until it has idled for 30 minutes.';
 
@@ -68,7 +79,8 @@ export async function writeServerReport(
     (each, at) => figureHtml(each) + tableHtml(report.tables[at]!, styles),
   );
   const body = `<header><h1>One GPU server, simulated</h1>
-<p class="result">${escapeText(report.finding)}</p></header>
+<p class="result">${escapeText(report.finding)}</p>
+<p>${TIE_TEXT} <code>npx nbos experiment run sharing</code> shows the range.</p></header>
 <main>${sections.join('\n')}
 <div class="notes"><p>${RIVALS}</p><p>${machineText(server)}</p><p>${ASSUMPTIONS}</p></div>
 <h2>Try your own numbers</h2><p><code>${escapeText(report.command)}</code></p></main>`;
@@ -179,10 +191,17 @@ function peopleFigure(crowds: readonly Crowd[]): Figure {
     [
       {
         title: 'Out-of-memory errors',
-        unit: 'a day, caused by neighbours',
+        unit: 'a day, caused by neighbours (square-root scale)',
+        limit: MAX_ERRORS,
+        scale: 'sqrt',
         values: valuesOf(ERRORS),
       },
-      { title: 'Minutes lost', unit: 'per person and day', values: valuesOf(LOST) },
+      {
+        title: 'Minutes lost',
+        unit: 'per person and day',
+        limit: MAX_LOST_MINUTES,
+        values: valuesOf(LOST),
+      },
     ],
   );
 }

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
 import { drawPanel } from './drawing/document.ts';
-import { GRID, INK, LOWERED } from './drawing/theme.ts';
+import { GRID, INK, LOWERED, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
 /** What notebooks do with GPU memory, from the bottom of the chart to its top. */
@@ -48,15 +48,16 @@ function panel(title: string, day: NamedDay, peers: readonly Day[]): string {
   );
   const options = {
     marginLeft: 36,
-    marginRight: 10,
+    marginRight: 58,
     marginTop: 24,
     marginBottom: 36,
     x: { domain: [0, hours], label: 'hours since the day began' },
     y: { domain: [0, topGb], label: 'GPU memory, GB', ticks: 5 },
     marks: [
       Plot.areaY(layers, { x: 'hour', y: 'gb', fill: 'color' }),
-      Plot.ruleY([day.capacityGb], { strokeDasharray: '4 3' }),
-      Plot.text(['all GPUs'], { x: hours, y: day.capacityGb, textAnchor: 'end', dy: -8 }),
+      Plot.ruleY([day.capacityGb], { stroke: PAPER, strokeWidth: 3 }),
+      Plot.ruleY([day.capacityGb], { strokeDasharray: '4 3', strokeWidth: 1.5 }),
+      Plot.text(['all GPUs'], { x: hours, y: day.capacityGb, textAnchor: 'start', dx: 4 }),
       Plot.dot([...day.errorHours], {
         x: Plot.identity,
         y: 0.98 * topGb,

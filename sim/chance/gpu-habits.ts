@@ -1,4 +1,5 @@
 import type { Config } from '../../core/config/options.ts';
+import type { Policy } from '../../core/policies/policy.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import { STREAMS, type Stream, uniform } from './draws.ts';
 import { drawLoad } from './gpu-load.ts';
@@ -14,6 +15,12 @@ interface Cell {
   readonly cell: number;
 }
 
+/** Whether cells may run side by side on one GPU under this policy and these options. */
+export function allowsSharing({ commit }: Policy, config: Config): boolean {
+  const keepsGpus = commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds;
+  return keepsGpus && config.gpuSharing !== 'none';
+}
+
 /** Whether the trace has batch jobs without measurements, which get whole GPUs under `shared`. */
 export function needsWholeGpus(trace: Trace, config: Config): boolean {
   if (config.gpuSharing !== 'managed' || jobNames(trace) === undefined) return false;
@@ -25,6 +32,8 @@ export class GpuHabits {
   readonly #trace: Trace;
   readonly #config: Config;
   readonly #traits: SessionTraits;
+  /** true if the trace's cells are batch jobs, each of which loads its whole model */
+  #hasJobs: boolean | undefined;
 
   constructor(trace: Trace, config: Config, traits: SessionTraits) {
     this.#trace = trace;
@@ -36,8 +45,13 @@ export class GpuHabits {
   load(cell: Cell): number {
     if (this.leavesGpuUnused(cell)) return 0;
     if (this.#config.cellGpuLoad > 0) return this.#config.cellGpuLoad;
+    return this.recordedLoad(cell) ?? drawLoad(this.#draw(STREAMS.load, cell.session));
+  }
+
+  /** The cell's GPU load from 0 to 1 as the trace gives it; undefined if it is blank. */
+  recordedLoad(cell: Cell): number | undefined {
     const percent = this.#trace.cells.utilizationPct[this.#indexOf(cell)]!;
-    return percent <= 100 ? percent / 100 : drawLoad(this.#draw(STREAMS.load, cell.session));
+    return percent <= 100 ? percent / 100 : undefined;
   }
 
   /** Whether the trace gives the session's peak GPU memory, which 0.5.0 read as a model's size. */
@@ -47,8 +61,10 @@ export class GpuHabits {
 
   /** The number of GPU cells over which the notebook's memory grows to its full size. */
   growthCells(session: number): number {
+    this.#hasJobs ??= this.#config.schedulerRevision >= 4 && jobNames(this.#trace) !== undefined;
     // A trace does not say which cell reached the peak, so any cell may have.
-    const isWholeAtOnce = this.runsScripts(session) || this.hasRecordedPeak(session);
+    const isWholeAtOnce =
+      this.#hasJobs || this.runsScripts(session) || this.hasRecordedPeak(session);
     return isWholeAtOnce ? 1 : this.#config.growthCells;
   }
 

@@ -69,7 +69,7 @@ export function workRemarks(run: Summary): WorkRemark[] {
     remarks.push({
       kind: 'undone',
       short: `no, ${parts.join(', ')}`,
-      text: `did not complete all ${run['cells']} cells: ${parts.join(', ')}`,
+      text: `did not complete all ${run['cells']} ${isFinished ? 'cells' : 'cells submitted so far'}: ${parts.join(', ')}`,
     });
   return remarks;
 }

@@ -42,6 +42,7 @@ test("the page ends with a command that simulates the reader's server", () =>
     assert.match(printed, 'With 9 GB models on 1 GPU of 16 GB, a server carries a class of');
     const page = read(dir, 'results/server/report.html');
     assert.match(page, `npx nbos demo --server ${flags}</code></p></main>`);
+    for (const text of ['>limit: 1<', '>limit: 10<', 'only tie']) assert.match(page, text);
     assert.match(page, /per user, [1-9]\d* out-of-memory error/);
     assert.is(read(dir, 'results/server/days.csv').trim().split('\n').length, 7);
   }));

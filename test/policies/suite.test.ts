@@ -4,7 +4,8 @@ import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import type { Policy, PolicyParts } from '../../core/policies/policy.ts';
 import { reservation } from '../../core/policies/reservation.ts';
-import { runPolicySuite } from '../../sim/policy-suite.ts';
+import { shared } from '../../core/policies/shared.ts';
+import { policyChecks, runPolicyCheck, runPolicySuite } from '../../sim/policy-suite.ts';
 
 for (const policy of Object.values(POLICIES))
   test(`${policy.name} passes the shared suite`, async () => {
@@ -64,6 +65,22 @@ test('the suite finds functions that throw', async () => {
 test('the suite finds defaults under which nothing can run', async () => {
   const found = await failedChecks({ defaults: { queueLimit: 1, placementQueueLimit: 1 } });
   assert.ok(found.length >= 1);
+});
+
+test('the suite finds thresholds that a heavy cell can never meet', async () => {
+  const check = policyChecks().find((name) => name.includes('starves'))!;
+  const faultOf = async (gpu: NonNullable<Policy['gpu']>) =>
+    (await runPolicyCheck({ ...shared, gpu }, check)).fault;
+  assert.match(
+    await faultOf((offers, cell) => offers.find(({ load }) => load + cell.load <= 0.8) ?? 'wait'),
+    /100 % load.* 20 of 25 cells are unfinished/,
+  );
+  assert.match(
+    await faultOf(
+      (offers, cell) => offers.find(({ freeMb }) => freeMb > 1.2 * cell.neededMb) ?? 'wait',
+    ),
+    /23 GB models.* of 25 cells are unfinished/,
+  );
 });
 
 test.run();

@@ -31,12 +31,13 @@ const SERVER = {
 async function run(trace: Trace, modelGb: number, options: PartialConfig = {}, name = 'shared') {
   const policy = POLICIES[name]!;
   const config = configFor(policy, SERVER, modelsOf(modelGb), options);
-  const { summary, warnings } = await simulate({ trace, policy, config, check: true });
+  const { summary, warnings, notes } = await simulate({ trace, policy, config, check: true });
   assert.is(summary['completed'], trace.cells.count);
   const cells = runCells(trace, policy, config);
   return {
     summary,
     warnings,
+    notes,
     explain: async (session: number, cell: number) =>
       (await simulate({ trace, policy, config, explain: { session, cell } })).explanation
         .map(({ fact, detail }) => `${fact} ${detail}`)
@@ -285,6 +286,41 @@ test('saves on one host share its disk, and a kernel writes only its newest stat
   disk.advance(1_000);
   for (let saves = 0; saves < 5; saves++) disk.write(0, 1_000, 10_000);
   assert.is(disk.doneAt(0), 20_000);
+});
+
+test('a batch job has its whole model at once, except in runs of 0.5.0', async () => {
+  const trace = notebooks(2000, cells(100, 100), cells(150, 100));
+  const errors = async (schedulerRevision: number) =>
+    (await run(trace, 20, { growthCells: 3, schedulerRevision }, 'plain-sharing')).of('oom_errors');
+  assert.equal([await errors(4), await errors(3)], [1, 0]);
+});
+
+test('the overload warning counts loads only where cells share GPUs', async () => {
+  const trace = notebooks(1200, cells(90, 1, 100, 1000), cells(95, 1, 100, 1000));
+  const warningsAt = async (percent: number, name: string) => {
+    const cells = { ...trace.cells, utilizationPct: new Uint8Array(4).fill(percent) };
+    return (await run({ ...trace, cells }, 1, { cellGpuLoad: 0 }, name)).warnings.join();
+  };
+  assert.is(await warningsAt(30, 'shared'), '');
+  assert.match(await warningsAt(90, 'shared'), '1.50 times');
+  assert.match(await warningsAt(30, 'fair'), '1.67 times');
+});
+
+test('a note counts the loads that are drawn beside recorded ones', async () => {
+  const counts = async (...percents: number[]) => {
+    const cells = { ...BESIDE_TRAINING.cells, utilizationPct: Uint8Array.from(percents) };
+    const { notes } = await run({ ...BESIDE_TRAINING, cells }, 1, { cellGpuLoad: 0 });
+    return notes.map(({ code, count }) => `${code} ${count}`);
+  };
+  assert.equal(await counts(0, 255, 255, 255), ['gpu-load-missing 3']);
+  assert.equal(await counts(255, 255, 255, 255), []);
+});
+
+test('a run with starved cells says how many more were never submitted', async () => {
+  const policy = { ...POLICIES['shared']!, gpu: () => 'wait' as const };
+  const config = configFor(policy, SERVER);
+  const { warnings } = await simulate({ trace: BESIDE_TRAINING, policy, config });
+  assert.match(warnings.join(), "never submitted 2 of the trace's 4 cells");
 });
 
 test.run();

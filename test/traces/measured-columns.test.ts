@@ -40,4 +40,19 @@ test('the native format needs only ids, times and GPUs', async () => {
   assert.match(String(await loadTrace(native, {}).catch(String)), /cells.csv.*gpus/);
 });
 
+test("values may have nvidia-smi's units, and blank ones are counted in a note", async () => {
+  const values = ['20000 MiB, 51 %', '1.5GB,7%', '2Gi,', '[N/A], [Not Supported]'];
+  const rows = values.map((each, at) => `a,${at},9, ${each}\n`).join('');
+  const file = put(
+    join(folder, 'smi.csv'),
+    `who,at,run, memory.used [MiB], utilization.gpu [%]\n${rows}`,
+  );
+  const columns = `${TIMES},gpu_memory=memory.used [MiB],gpu_load=utilization.gpu [%]`;
+  const { trace, notes } = await loadTrace(file, { columns, sessions: 'jobs' });
+  assert.equal(trace.sessions.gpuMemoryMb, [20_972, 1500, 2147, -1]);
+  assert.equal([...trace.cells.utilizationPct], [51, 7, 255, 255]);
+  const countOf = (name: string) => notes.find(({ code }) => code === name)?.count;
+  assert.equal(['gpu-load-missing', 'gpu-memory-missing'].map(countOf), [2, 1]);
+});
+
 test.run();

@@ -234,7 +234,7 @@ function clusterWarnings(trace: Trace, cluster: ClusterSize): TraceWarning[] {
       code: 'overload',
       message:
         `the cells keep ${(load * 100).toFixed(0)} % of ${capacity} GPUs busy: queues grow to the ` +
-        'end of the trace and never drain',
+        'end of the trace and never drain, unless cells with low loads share GPUs',
     });
   const reserved = peakOf(trace);
   if (reserved > capacity)

@@ -295,6 +295,14 @@ class JobReader {
     jobs.shape.push(shape);
     if (gpuMemoryMb !== undefined) jobs.gpuMemoryMb.push(roundedIfGiven(gpuMemoryMb));
     if (gpuLoad !== undefined) jobs.utilizationPct.push(roundedIfGiven(gpuLoad));
+    if (Number.isNaN(gpuMemoryMb))
+      this.#note(
+        row,
+        'gpu-memory-missing',
+        "jobs without gpu_memory get their session's peak, or else an assumed model size",
+      );
+    if (Number.isNaN(gpuLoad))
+      this.#note(row, 'gpu-load-missing', 'jobs without gpu_load get a drawn load on a shared GPU');
     if (this.#priority !== undefined) jobs.priority.push(priority);
     if (deadline !== undefined) jobs.dueIn.push(deadline >= submit ? deadline - submit : -1);
     if (deadline! < submit) this.#note(row, 'deadline-ignored', 'deadlines before the submission');

@@ -14,6 +14,11 @@ const MAX_AMOUNTS: Partial<Record<Field, number>> = {
 };
 const TRES = 'tres';
 
+/** Whether a table field is blank, or has a placeholder such as nvidia-smi's `[N/A]`. */
+function isUnmeasured(text: string): boolean {
+  return isMissing(text) || ['[N/A]', '[Not Supported]'].includes(text.trim());
+}
+
 /** Collects the distinct columns that a reader needs, and assigns their TableRow indexes. */
 export class ColumnList {
   readonly names: string[] = [];
@@ -59,10 +64,10 @@ export class AmountColumns {
     for (const { c, scale } of this.#factors) {
       let value = scale === 0 ? this.#fromTres(row, c) : row.numberOrNaN(c) * scale;
       if (value === undefined) return Number.NaN;
-      if (Number.isNaN(value)) value = this.#withSuffix(row.text(c));
+      if (Number.isNaN(value)) value = this.#withSuffix(row.text(c).trim());
       if (!(value >= 0 && value <= this.#most)) {
         // kubectl prints <none> for a resource that a pod does not ask for.
-        if (row.text(c) === '<none>' || (this.#mayLack && isMissing(row.text(c))))
+        if (row.text(c) === '<none>' || (this.#mayLack && isUnmeasured(row.text(c))))
           return Number.NaN;
         const isMeasurement = this.#field === 'gpu_load' || this.#field === 'gpu_memory';
         row.fail(
@@ -82,12 +87,17 @@ export class AmountColumns {
     return rowTresGpus(row, c, this.#tres);
   }
 
-  /** Parses Kubernetes-style quantities: `500m` of cores, and `16Gi` or `16G` of memory; and a load's `%`. */
+  /**
+   * Parses an amount that names its unit, as nvidia-smi writes it (`20000 MiB`, `51 %`) or as
+   * Kubernetes does (`500m` of cores, `16Gi` or `16G` of memory). NaN for anything else.
+   */
   #withSuffix(text: string): number {
     if (this.#field === 'gpu_load')
       return text.endsWith('%') ? quantityOf(text.slice(0, -1)) : Number.NaN;
-    if (this.#field === 'memory' || this.#field === 'gpu_memory')
-      return /[A-Z]i?$/.test(text) ? quantityOf(text) / 1e6 : Number.NaN;
+    if (this.#field === 'memory' || this.#field === 'gpu_memory') {
+      const match = /^([\d.e]+)\s*(?:([kKMGTP]i?)B?|B)$/.exec(text);
+      return match === null ? Number.NaN : quantityOf(match[1]! + (match[2] ?? '')) / 1e6;
+    }
     return text.endsWith('m') ? quantityOf(text) : Number.NaN;
   }
 
