@@ -1,8 +1,8 @@
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { NbosError } from '../../core/errors.ts';
 import { CARRIES_TEXT, type Crowd, capacityOf } from '../../experiments/builtin/crowds.ts';
 import {
-  day,
   heldOutSeeds,
   OURS,
   PLAIN,
@@ -17,8 +17,10 @@ import {
   TIE_TEXT,
   writeServerReport,
 } from '../../experiments/builtin/server-demo.ts';
-import { compare } from '../../experiments/run/compare.ts';
+import type { ComparedRun } from '../../experiments/run/compare.ts';
+import { simulate } from '../../experiments/run/simulate.ts';
 import { textTable } from '../../traces/files/text-table.ts';
+import { synthesize } from '../../traces/synthesize/index.ts';
 import { isPeopleName, PEOPLE_NAMES } from '../../traces/synthesize/people.ts';
 import {
   type Arguments,
@@ -71,25 +73,38 @@ async function simulateCrowds(
   let done = 0;
   for (const users of sizes) {
     const policies = users === server.users ? DEMO_POLICIES : [OURS, PLAIN];
-    const { runs } = await compare({
-      trace: day(server.profile, server.profile, users).spec,
-      policies,
-      config: serverConfig(server),
-      seeds,
-      resample: true,
-      // Simulate in this process: new workers for each group size would mostly warm up their JIT.
-      jobs: 0,
-      signal: interruption.signal,
-      onProgress: (part, all) =>
-        onProgress(Math.floor(seeds.length * (done + part / all)), seeds.length * sizes.size),
-    });
-    done++;
+    const runs: ComparedRun[] = [];
+    for (const seed of seeds) {
+      runs.push(...(await simulateDay({ ...server, users }, policies, seed)));
+      onProgress(++done, seeds.length * sizes.size);
+    }
     for (const policy of policies)
       crowds.push({ policy, users, days: runs.filter((each) => each.policy === policy) });
     for (const { most, tooMany } of [OURS, PLAIN].map((policy) => capacityOf(crowds, policy)))
       if (tooMany !== Infinity) sizes.add(Math.ceil((most + tooMany) / 2));
   }
   return crowds;
+}
+
+/** Simulates one day under each policy. `compare` would add statistics that the demo never shows. */
+async function simulateDay(
+  server: DemoServer,
+  policies: readonly string[],
+  seed: number,
+): Promise<ComparedRun[]> {
+  const { signal } = interruption;
+  // A short simulation never yields to the event loop, which must run for Ctrl-C to be seen.
+  await setImmediate();
+  if (signal.aborted)
+    throw new NbosError('interrupted', 'the demo was interrupted', 'Start it again.');
+  const trace = synthesize({ profile: server.profile, sessions: server.users, hours: 24, seed });
+  const config = { ...serverConfig(server), seed };
+  const runs: ComparedRun[] = [];
+  for (const policy of policies) {
+    const { summary } = await simulate({ trace, policy, config, signal });
+    runs.push({ policy, seed, summary, folder: '' });
+  }
+  return runs;
 }
 
 function serverOf(given: Arguments): DemoServer {

@@ -246,8 +246,11 @@ function serveReserved(state: State): void {
  * rank may have fallen while others were suspended for it.
  */
 function serveOnReservedGpus(state: State, only: Host | null): void {
-  const ids = state.up.flatMap((id) => state.hosts[id]!.gpus.map((gpu) => gpu.reservedFor));
-  for (const execution of state.queue.select(({ id }) => ids.includes(id)))
+  const ids = new Set<number>();
+  for (const id of state.up)
+    for (const { reservedFor } of state.hosts[id]!.gpus)
+      if (reservedFor !== -1) ids.add(reservedFor);
+  for (const execution of state.queue.select(({ id }) => ids.has(id)))
     if (!isOutOfReach(state, execution, only) && serve(state, execution, null) === 'served')
       stopWaiting(state, execution);
 }

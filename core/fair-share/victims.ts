@@ -34,7 +34,8 @@ export type Consent = Exclude<Verdict, 'never'>;
  */
 export function verdictOn(state: State, victim: Execution, claimant: Execution): Verdict {
   const { now, config } = state;
-  const [own, other] = [victim.turn!, claimant.turn!];
+  const own = victim.turn!;
+  const other = claimant.turn!;
   if (victim.state === 'suspending') return 'now';
   if (other.prompt === 'open' && other.urgency === URGENCY.background) return 'never';
   const isIdle = own.prompt === 'open' && config.timeSliceMs > 0;

@@ -31,6 +31,7 @@ function isAtWork({ executions, sessions }: State, proc: TrackedProcess): boolea
 /** Updates what the host's shared GPUs add to their users' fair-share usage. */
 export function chargeSharers(state: State, host: Host): void {
   for (const proc of host.processes) {
+    if (!proc.charged && proc.claim === undefined && !proc.isWorking) continue;
     const session = state.sessions[proc.session]!;
     const gpuMillis = sharedGpuMillis(state, host, proc);
     const isBackground =

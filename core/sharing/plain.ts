@@ -20,14 +20,12 @@ export function plainOffer(
   const { peakMb, roomyRuns } = gpuUseOf(state.sessions[cell.session]!);
   const needMb = roomyRuns > 0 ? peakMb : 0;
   const freeMb = ({ host, gpu, proc }: Candidate): number => roomMb(host, gpu, proc);
-  const usable = candidates.filter(
-    (each) => isOpenTo(state, cell, each) && freeMb(each) >= Math.min(needMb, sizeMb(each)),
-  );
-  const candidate = leastBy(usable, (each) => [
-    Number(each.isMove),
-    -freeMb(each),
-    each.host.gpus[each.gpu]!.cells,
-  ]);
+  const isUsable = (each: Candidate): boolean =>
+    isOpenTo(state, cell, each) && freeMb(each) >= Math.min(needMb, sizeMb(each));
+  const homes = candidates.filter((each) => !each.isMove && isUsable(each));
+  const usable =
+    homes.length > 0 ? homes : candidates.filter((each) => each.isMove && isUsable(each));
+  const candidate = leastBy(usable, (each) => [-freeMb(each), each.host.gpus[each.gpu]!.cells]);
   return (
     candidate && {
       candidate,

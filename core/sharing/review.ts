@@ -38,13 +38,16 @@ export function reviewSharedGpus(state: State): void {
 
 /** Updates what the host's running cells book, since promises of memory expire. */
 export function rebookCells(state: State, host: Host): void {
-  const changes = state.runs!.on(host.id).map((cell) => {
+  let firstAt = Infinity;
+  for (const cell of state.runs!.on(host.id)) {
     const proc = processIn(host, cell.container);
-    return proc?.claim === undefined ? -1 : memoryRules(state).rebook(state, cell, proc);
-  });
-  // A restored snapshot lists the runs in another order, and must set the same timers.
-  if (state.lendsMemory) changes.sort((a, b) => a - b);
-  for (const at of changes) reviewBy(state, host, at);
+    if (proc?.claim === undefined) continue;
+    const at = memoryRules(state).rebook(state, cell, proc);
+    if (!state.lendsMemory) reviewBy(state, host, at);
+    else if (at > state.now) firstAt = Math.min(firstAt, at);
+  }
+  // Set only the earliest timer, because a restored snapshot lists the runs in another order.
+  if (firstAt !== Infinity) reviewBy(state, host, firstAt);
 }
 
 function shouldLeave(state: State, host: Host, proc: TrackedProcess): boolean {

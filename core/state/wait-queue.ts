@@ -121,7 +121,7 @@ export class WaitQueue {
     for (const group of this.classes.values()) {
       for (let at = group.head; at < group.entries.length; at++) all.push(group.entries[at]!);
     }
-    return all.sort(this.compare);
+    return this.classes.size > 1 ? all.sort(this.compare) : all;
   }
 
   /** The waiting executions that pass `test`, sorted by their index in the execution table. */
@@ -227,7 +227,8 @@ export function byExpectedTime(a: Execution, b: Execution): number {
  * Within each group: by priority, new cells first, then by least recent usage, and jobs last.
  */
 export function byFairShare(a: Execution, b: Execution): number {
-  const [left, right] = [a.turn!, b.turn!];
+  const left = a.turn!;
+  const right = b.turn!;
   const isOrdinary = (urgency: number) => urgency === URGENCY.fresh || urgency === URGENCY.none;
   const byUrgency = left.urgency - right.urgency;
   if (byUrgency !== 0 && !(isOrdinary(left.urgency) && isOrdinary(right.urgency))) return byUrgency;

@@ -1,5 +1,6 @@
+import { summaryValue } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
-import { meanOver } from './one-server.ts';
+import { mean } from '../../traces/native/quantiles.ts';
 
 /** Finds how many people one server can serve within the limits on errors and lost time. */
 
@@ -36,9 +37,11 @@ export function capacityText({ most, tooMany }: Capacity): string {
 }
 
 function isCarried({ days }: Crowd): boolean {
+  const meanOf = (column: string): number =>
+    mean(days.map(({ summary }) => summaryValue(summary, column)));
   return (
     days.every(({ summary }) => summary['completed'] === summary['cells']) &&
-    meanOver(days, ERRORS).mean < MAX_ERRORS &&
-    meanOver(days, LOST).mean < MAX_LOST_MINUTES
+    meanOf(ERRORS) < MAX_ERRORS &&
+    meanOf(LOST) < MAX_LOST_MINUTES
   );
 }
