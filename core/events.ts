@@ -66,7 +66,7 @@ export type EventKind = Event['kind'];
 export interface ClusterStarted {
   kind: 'cluster-started';
   at: number;
-  /** absent in the simulator, and in journals from before 0.6.0 */
+  /** facts about the live site; absent in the simulator, and in journals from before 0.6.0 */
   site?: Site;
 }
 /** Facts about a live site, whose hosts join by themselves and say what they have. */
@@ -81,7 +81,7 @@ export interface KernelResized {
   kind: 'kernel-resized';
   at: number;
   session: number;
-  /** more than the kernel has, or 1 */
+  /** the new number of replicas: either more than the kernel has, or 1 */
   replicas: number;
   /** the container that stays when the kernel shrinks; -1 for none */
   keeps: number;
@@ -92,7 +92,7 @@ export interface HostUp {
   host: number;
   /** The host gets no work until `host-suspected` says so, because it may be running cells. */
   isSuspect?: true;
-  /** what the host really has; it replaces the type that was requested */
+  /** the resources that the host's agent reports; they replace the requested host type */
   described?: HostType;
   /** The host belongs to the site, so the autoscaler never releases it. */
   isOwn?: true;

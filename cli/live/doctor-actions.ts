@@ -73,7 +73,7 @@ export async function runChecks(
  */
 function withRememberedSite(given: Arguments): Arguments | undefined {
   const data = textOf(given, 'data');
-  // The diagnosis of a dead kernel reads only logs.
+  // Diagnosing a dead kernel reads only logs, so it needs no site file.
   if (data === undefined || (given['config'] ?? given['kernel']) !== undefined) return undefined;
   let config: string | undefined;
   try {

@@ -79,7 +79,7 @@ export async function invite(given: Arguments): Promise<void> {
       given,
       `A new host needs nbos, must mount this server's ${shared.map(({ folder }) => folder).join(' and ')} at the same paths, and must reach ${url} and ${link.join(', ')}.`,
     );
-  // Scripts may run the command that sites with `listen` have always printed.
+  // Sites with `listen` keep the join command of earlier releases, because scripts may run it.
   const command =
     isInstalled && cluster.invitePort
       ? `echo NBOS_INVITATION=${invitation} | sudo nbos install --join`

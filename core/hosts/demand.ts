@@ -59,7 +59,7 @@ export function provisionType(state: State, type: number): Host | undefined {
   return isFull || !mayProvision(state) ? undefined : addPending(state, type);
 }
 
-/** Makes a place for a host that comes without being asked, unless the cluster is full. */
+/** Adds a pending host for a machine that joins unrequested, unless the cluster is full. */
 export function expectHost(state: State): void {
   if (hostsInAll(state) < state.bounds.max)
     addPending(state, Math.max(0, typeFor(state, ZERO, '')));

@@ -57,7 +57,7 @@ function keepOnly(state: State, session: Session, keeps: number): void {
   }
   session.lastReplica = kept && session.replicas[session.lastReplica] === kept ? 0 : -1;
   session.replicas = kept ? [kept] : [];
-  // The starts that failed were those of the replicas that have just been given up.
+  // Reset the count of failed starts, which belonged to the replicas that were just removed.
   session.failedStarts = 0;
   const active = activeCell(state, session);
   if (active === undefined) return;

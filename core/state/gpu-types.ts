@@ -89,13 +89,13 @@ export function allowedGpus(state: State, host: Host, cell: Execution): number {
   return countBits(matching) === (type.gpuModels?.length ?? 0) ? ANY_GPU : matching;
 }
 
-/** Whether the cell's type of GPU leaves it enough of the bit set `free`. */
+/** Whether enough of the GPUs in the bit set `free` have the type that the cell asks for. */
 export function hasAllowedGpus(state: State, host: Host, cell: Execution, free: number): boolean {
   const allowed = allowedGpus(state, host, cell);
   return allowed === ANY_GPU || countBits(allowed & free) * 1000 >= cell.need.gpuMillis;
 }
 
-/** The `gpuType` that asks for all of these at once. */
+/** Combines several requests for a GPU type or size into one that requires all of them. */
 export function allGpuTypes(...gpuTypes: readonly (string | undefined)[]): string {
   return gpuTypes.filter(Boolean).join(' ');
 }

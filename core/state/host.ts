@@ -29,7 +29,7 @@ export interface Host {
   readonly gpuType: string;
   /** the type whose `maxHosts` the host counts against, if it has described itself as another */
   requestedType?: number;
-  /** see `HostUp` */
+  /** The host belongs to the site, so the autoscaler never releases it. */
   isOwn?: true;
   state: HostState;
   /** the host has missed heartbeats, and gets no new cells or replicas */

@@ -21,7 +21,10 @@ export const CELL_OUTPUTS = 'nbos_cell_outputs';
 export interface NotebookRequest {
   /** sets the number of GPUs for the notebook's cells, like the `%gpus` magic */
   gpus?: number;
-  /** sets the type or least size of those GPUs, such as "A100" or "40GB"; '' for any */
+  /**
+   * sets the type or least size of GPU for the notebook's cells, such as "A100" or "40GB"; '' for
+   * any
+   */
   gpuType?: string;
   /** sets whether the notebook's cells have their GPU to themselves */
   wholeGpus?: boolean;
@@ -110,7 +113,7 @@ export interface NotebookStatus {
     isWhole?: boolean;
     /** the chosen type or least size of GPU, or ''; absent if there is nothing to choose */
     type?: string;
-    /** the models and least sizes that the site has */
+    /** the GPU models and least sizes that a user can choose on this site */
     types?: string[];
     /** other notebooks' cells may run on the GPU of the running cell */
     isShared?: true;

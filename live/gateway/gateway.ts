@@ -130,9 +130,11 @@ export interface GatewayOptions {
 export interface ElasticOptions {
   /** absolute path of a program that starts and stops hosts; '' if they are always connected */
   command: string;
-  /** see `HostCommandOptions` */
+  /** Builds a rented machine's NBOS_INVITATION; undefined if the site takes no invited hosts. */
   invitationOf?: ((secret: string) => string | undefined) | undefined;
-  /** the program has served a gateway before 0.6.0, which took all hosts for rented ones */
+  /**
+   * the provisioning program was used by a gateway before 0.6.0, which treated all hosts as rented
+   */
   inheritsHosts?: boolean;
 }
 

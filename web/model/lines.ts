@@ -13,7 +13,7 @@ export interface Stretch extends Work {
   readonly samples: readonly Sample[];
   /** the most hosts that were up at once */
   readonly mostHosts?: number;
-  /** the GPUs of the largest host */
+  /** the number of GPUs of the largest host */
   readonly mostGpus?: number;
   /** cells that were waiting or running at the end of this time range, oldest first */
   readonly unfinished?: readonly Demand[];

@@ -10,7 +10,9 @@ const REACH = `made the Docker network ${OWN_NETWORK}. Kernels cannot reach each
   a cloud's metadata service, and this machine's ports except on 127.0.0.1.
   To give kernels no network, run this on the first server: sudo nbos install --network none`;
 
-/** Makes the image and the network that the settings name, if they are ours and are missing. */
+/**
+ * Creates the kernels' Docker image and network, if they have NotebookOS's names and are missing.
+ */
 export async function prepareDocker(settings: Settings, output: Arguments): Promise<void> {
   const docker = describedDocker(settings, undefined);
   if (docker === undefined) return;

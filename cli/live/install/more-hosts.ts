@@ -20,7 +20,7 @@ import {
 } from './layout.ts';
 import type { Machine } from './machine.ts';
 
-/** `nbos install --join` adds a machine to a site, and `--hosts` limits their number. */
+/** `nbos install --join` adds a machine to a site, and `--hosts` limits the number of hosts. */
 
 const HOST_DATA = '/var/lib/nbos-agent';
 const SITE_FLAGS = [
@@ -35,14 +35,17 @@ const SITE_FLAGS = [
   'hosts',
 ];
 
-/** Applies --hosts. A server that was installed before 0.6.0 also gets its address for hosts. */
+/**
+ * Applies --hosts to the site file. A server that was installed before 0.6.0 also gets the address
+ * on which it listens for other hosts.
+ */
 export function withHosts(site: SiteContent, hosts: number | undefined): SiteContent {
   if (hosts === undefined) return site;
   const address = site.gateway?.['listen'] === undefined && { listenAfterInvite: HOSTS_ADDRESS };
   return { ...site, gateway: { ...address, ...site.gateway, hosts } };
 }
 
-/** Sets this machine up as a host of another server. A repeated run needs no flags. */
+/** A machine that has already joined needs no invitation, so do not block on standard input. */
 export async function installHost(
   machine: Machine,
   given: Arguments,
@@ -99,7 +102,10 @@ async function enrol(given: Arguments, data: string): Promise<string[]> {
   );
 }
 
-/** The invitation, or ''. It comes through a pipe, because sudo logs arguments and variables. */
+/**
+ * Reads the invitation to join a site; '' if there is none. The invitation comes through a pipe,
+ * because sudo logs arguments and environment variables.
+ */
 async function givenInvitation(given: Arguments, data: string): Promise<string> {
   if (process.env['NBOS_INVITATION']) return process.env['NBOS_INVITATION'];
   // A repeated run needs no invitation, and must not wait for the end of a script's input.

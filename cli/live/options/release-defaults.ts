@@ -54,7 +54,7 @@ export function withDefaults(now: Choices, before: ClusterFile | undefined, host
   };
 }
 
-/** The release whose defaults apply at this start. */
+/** The release whose default settings the gateway uses from this start on. */
 export function releaseInForce(
   given: string | undefined,
   before: ClusterFile | undefined,

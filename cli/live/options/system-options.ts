@@ -43,9 +43,9 @@ export type LoadPolicy = (
 
 const DEFAULT_HOSTS = 4;
 const REPLICAS = 3;
-/** The most hosts without --hosts, on a site that scales or has defaults from before 0.6.0. */
+/** Default of --hosts on a site that autoscales or has defaults from before 0.6.0. */
 const MOST_HOSTS = 16;
-/** The most hosts of other sites without --hosts. */
+/** Default of --hosts on a new site without autoscaling. */
 const MAX_JOINED_HOSTS = 1_000;
 /** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';
@@ -125,7 +125,8 @@ async function hostsOf(
   if (link.joins === undefined) return describedHosts(given, before);
   const known = before?.hosts ?? [];
   if (link.invitePort === undefined) return known;
-  // Here `hosts` and `gpus-per-host` are limits for the whole site.
+  // With `listenAfterInvite`, `hosts` and `gpus-per-host` limit the whole site, and the gateway's
+  // machine is a single host.
   const own = { ...given, hosts: 1, ...(given['gpu-device'] && { 'gpus-per-host': undefined }) };
   const first = await describedHosts(own, before && { ...before, hosts: known.slice(0, 1) });
   return [...first, ...known.slice(1)];

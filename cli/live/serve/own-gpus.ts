@@ -27,7 +27,8 @@ export async function ownGpuSettings(
     const { kind, leftOut = [] } = await findGpus({ devices, count: undefined });
     for (const gpu of leftOut) warn(`${leftOutText(gpu)}; it is left out`);
     if (kind !== 'nvidia') return {};
-    // On a site that can grow, `hosts` would be a limit.
+    // Leave `hosts` unset on a site that can grow, where it would keep further machines from
+    // joining.
     if (given['listen-after-invite']) return given['gpu-device'] ? {} : { 'gpu-device': devices };
     return { hosts: 1, 'gpu-device': devices };
   } catch (error) {

@@ -159,7 +159,8 @@ export class Allowance {
   whyNotOnType(kernel: LiveKernel, asked: string | undefined, gpuMillis: number): string {
     if (gpuMillis === 0) return '';
     const why = this.whyNoType(allGpuTypes(kernel.meta.gpuType, asked), gpuMillis);
-    // The hosts of a kernel's environment may only be away, which its user cannot help.
+    // If no known host has the GPU type of the kernel's environment, let the cell wait: such hosts
+    // may only be offline, and the user did not choose the type.
     if (!asked) return this.whyNoType(kernel.meta.gpuType, 0) === '' ? why : '';
     if (why !== '') return `${why} To take any GPU, run %gpus any.`;
     const { host = '', position } = kernel.front() ?? {};
@@ -183,7 +184,7 @@ export class Allowance {
     return this.whyNotOnType(kernel, gpuType ?? kernel.meta.cellGpuType, checkedMillis);
   }
 
-  /** The models and least sizes that the toolbar offers. Empty if all GPUs are alike. */
+  /** The GPU models and least sizes that the toolbar offers. Empty if all GPUs are alike. */
   gpuChoices(): string[] {
     const lists = this.gpuLists();
     const models = new Set(lists.flatMap(({ gpuModels = [] }) => gpuModels.filter(Boolean)));

@@ -9,7 +9,10 @@ import { sourceOf } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import { hashOf } from './repeats.ts';
 
-/** GPUs of one model report slightly different sizes, and a move between them gains nothing. */
+/**
+ * The factor by which a GPU must exceed another to count as larger. GPUs of one model report
+ * slightly different sizes.
+ */
 const LARGER_BY = 1.1;
 
 /** Says which GPUs suit a cell: those that were asked for, and none that its code has outgrown. */
@@ -40,8 +43,8 @@ export class CellGpuTypes {
   }
 
   /**
-   * Learns from a cell's end, and returns a note for its user, or ''. A cell that `isExhausted` had
-   * neighbours, or a larger GPU on its own host, and the rules for shared GPUs help it first.
+   * Records that a finished cell ran out of GPU memory, and returns a note for its user, or ''.
+   * Skips cells with `isExhausted`, which first get more room on their own host.
    */
   answered(kernel: LiveKernel, cell: Cell): string {
     const { decision, devices, executor, isExhausted } = cell;
@@ -57,7 +60,7 @@ export class CellGpuTypes {
   }
 }
 
-/** Users add `%%gpus 1` to a cell that has run out of memory, and it is still the same code. */
+/** Hashes a cell's code without its `%%gpus` line, which users add after running out of memory. */
 function codeHashOf({ submit }: Cell): string {
   return hashOf(sourceOf(submit).code.replace(/^\s*%%gpus\b.*/, ''));
 }

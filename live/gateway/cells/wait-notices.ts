@@ -236,7 +236,8 @@ export class WaitNotices {
     if (execution?.state !== 'gpu-wait') return [];
     if (execution.deferredAt !== undefined)
       return [`The site's policy "${state.policy.name}" lets it wait, although a GPU has room.`];
-    // The forecast knows only turns, so its estimate would be wrong for such a job.
+    // Give no estimate to a job that waits for its user's other jobs: the forecast models only
+    // turns on GPUs.
     const pacing = sweepWait(state, execution);
     if (pacing !== '') return [pacing];
     return [

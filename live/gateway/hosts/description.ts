@@ -11,7 +11,7 @@ export type GpuList = Pick<HostType, 'gpuType' | 'gpuModels' | 'gpuSizesMb' | 'g
 
 const NVIDIA_MODEL = /\b([ABHKLPTV]\d|G[BH]\d|[RG]TX)/i;
 
-/** Whether a configured `gpuType` is the operator's own word, which no host can contradict. */
+/** Whether a configured `gpuType` is an operator's label, such as "large", and not a GPU model. */
 export function isLabel(gpuType: string): boolean {
   return gpuType !== '' && !NVIDIA_MODEL.test(gpuType);
 }
@@ -25,7 +25,7 @@ export function gpuListOf(hello: AgentHello, most = MAX_DEVICES): GpuList | unde
   return { gpuType: [...new Set(gpuModels)].join(' + '), gpuModels, gpuSizesMb };
 }
 
-/** Agents before 0.6.0 send each distinct model once, as "NAME, SIZE GB". */
+/** Lists the GPUs of an agent before 0.6.0, which sends each model once, as "NAME, SIZE GB". */
 function listOfOlderAgent({ gpus, gpuModels, gpuReport }: AgentHello) {
   if (gpuModels === undefined) return [];
   const model = gpuModels.length === 1 ? gpuModels[0]!.split(',')[0]! : 'GPU';
@@ -36,8 +36,8 @@ function listOfOlderAgent({ gpus, gpuModels, gpuReport }: AgentHello) {
 }
 
 /**
- * The type of a host that takes the place of a `requested` one; undefined if that type says all
- * that is known. Unless it `lendsAll`, the host counts as one with `gpusPerHost` GPUs.
+ * Builds a joining host's type from its agent's report; undefined if the report adds nothing to the
+ * `requested` type. Without `lendsAll`, the host counts as having `gpusPerHost` GPUs.
  */
 export function describedType(
   { config }: State,
@@ -59,7 +59,8 @@ export function describedType(
   const { cpus = 0, memoryMb = 0 } = hello.machine ?? {};
   return {
     ...nominal,
-    // Cells book nominal cores and memory with their GPUs, which must not idle on a small machine.
+    // Count at least the nominal CPU and memory. Cells book those with each GPU, so a smaller
+    // figure would leave GPUs unused.
     cpuMillis: Math.max(nominal.cpuMillis, Math.round(cpus * 1000)),
     memoryMb: Math.max(nominal.memoryMb, Math.round(memoryMb)),
     ...configured,
@@ -68,7 +69,7 @@ export function describedType(
   };
 }
 
-/** For example "2 × NVIDIA L4 (22 GB)". */
+/** Describes a host's GPUs for people, as in "2 × NVIDIA L4 (22 GB)". */
 export function gpuListText({ gpuModels = [], gpuSizesMb = [] }: GpuList): string {
   const names = gpuModels.map(
     (model, gpu) => `${model || 'GPU'} (${Math.round(gpuSizesMb[gpu]! / 1024)} GB)`,

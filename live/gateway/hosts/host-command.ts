@@ -21,7 +21,10 @@ export interface HostCommandOptions {
 
 /** grace period between SIGTERM and SIGKILL */
 const END_MS = 2_000;
-/** A site may let `up` wait in a batch queue for days, but a `down` that hangs must be repeated. */
+/**
+ * Timeout of the provisioning program's `down`. A site may let `up` wait in a batch queue for days,
+ * but a `down` that hangs must be repeated.
+ */
 const MAX_DOWN_MS = 600_000;
 const MOST_LINES = 200;
 const LINE_LENGTH = 500;
@@ -81,7 +84,7 @@ export class HostCommand implements Cloud {
       detached: true,
     });
     const invitation = own['NBOS_INVITATION'];
-    // A script that traces its commands prints the invitation.
+    // Keep the invitation out of the log: a script that traces its commands prints it.
     const hidden = (line: string): string => (invitation ? line.replaceAll(invitation, '…') : line);
     for (const stream of [child.stdout, child.stderr])
       report(stream, (line) => log.info({ host, word }, hidden(line).slice(0, LINE_LENGTH)));

@@ -81,7 +81,7 @@ export interface LiveHost {
   memory?: HostMemory & { at: number };
   /** the memory of the host's real GPUs, from its latest heartbeat */
   gpuReport?: GpuReport | undefined;
-  /** see `HostType` */
+  /** the operator's label for the host's GPUs in `hostTypes`, such as "large" */
   gpuLabel?: string | undefined;
   /** forecast of when the host's disk will be full */
   readonly disk: DiskForecast;
@@ -367,7 +367,7 @@ export class Hosts {
     return hostsInAll(state) < state.bounds.max;
   }
 
-  /** Puts one of the `free` hosts into service, unless the site has all the hosts that it may. */
+  /** Puts a connected, unused host into service, unless the site is at its limit of hosts. */
   offer(host: LiveHost): void {
     const { loop, expected, events, usesAllGpus } = this.#options;
     // The `host-up` of another host may have re-entered `match` and taken this host.

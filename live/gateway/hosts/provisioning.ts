@@ -89,14 +89,17 @@ export class Provisioning {
     return dependents.map((kernel) => kernel.id);
   }
 
-  /** A machine of the wrong type would make its cell ask for the next one, up to the limit. */
+  /**
+   * How a rented machine's GPUs differ from its entry in `hostTypes`; '' if they match. If such a
+   * machine were kept, the waiting cell would rent further machines up to the limit.
+   */
   #mismatchOf(id: string, name: string | undefined): string {
     const { hosts, loop, limits } = this.#options;
     const { gpuType = '' } =
       loop.core.state.config.hostTypes.find((each) => each.name === name) ?? {};
     const hello = hosts.get(id)?.hello;
     const real = hello && gpuListOf(hello);
-    // Sites with older defaults have always taken such a machine.
+    // Sites with defaults from before 0.6.0 accept a rented machine whatever GPUs it has.
     if (limits.usesAllGpus === 0 || isLabel(gpuType)) return '';
     if (!real || matchingGpus(real, gpuType) !== 0) return '';
     return `${id} has ${gpuListText(real)}, but hostTypes promises ${gpuType} for "${name}"`;
@@ -266,7 +269,7 @@ export class Provisioning {
     // The scheduler stops only hosts that it knows. So also offer it a host that came up after it
     // was no longer needed, or that host would keep running.
     const isSurplus = this.startsHosts && scalesToZero(loop.core.state) && this.accepts(host);
-    // A request that this host could not fill at once would rent another machine.
+    // Offer only a host that is usable now, or the scheduler would rent a machine in its place.
     if ((host.hello!.kernels.length > 0 || isSurplus) && hosts.free().includes(host))
       hosts.offer(host);
     if (host.number === -1 && !drains.has(host.id) && this.accepts(host))

@@ -9,9 +9,9 @@ const RENTAL = z.object({
   state: z.enum(['starting', 'running', 'releasing', 'released']),
   /** when the machine was asked for, in ms since the epoch */
   since: z.number(),
-  /** the name of its entry in `hostTypes` */
+  /** the name of the machine's entry in `hostTypes` */
   type: z.string().optional(),
-  /** the last thing that went wrong */
+  /** the latest error in starting or releasing the machine */
   failure: z.string().optional(),
   /** SHA-256 of the secret with which the machine may join while it is starting */
   invitation: z.string().optional(),

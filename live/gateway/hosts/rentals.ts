@@ -9,7 +9,7 @@ import type { Rental, RentalsFile } from './rental-list.ts';
 
 /** Starts and stops machines. Both calls reject on failure, and promptly after `signal` aborts. */
 export interface Cloud {
-  /** `secret` is that of the machine's one-time invitation. */
+  /** Starts a machine. `secret` is the secret of the machine's one-time invitation. */
   up(host: string, order: { type: string; secret: string }, signal: AbortSignal): Promise<void>;
   down(host: string, signal: AbortSignal): Promise<void>;
 }
@@ -22,13 +22,13 @@ export interface RentalsOptions {
   joined: readonly string[];
   /** hosts that count as rented because a gateway before 0.6.0 started and stopped them */
   inherited?: readonly string[] | undefined;
-  /** Resolves once a standby gateway would find the list as it is now. */
+  /** Resolves once a standby gateway would find the current list of rented machines. */
   share?: (() => Promise<void>) | undefined;
   limits: Pick<GatewayLimits, 'releaseMs' | 'provisionMs' | 'backoffMs' | 'mostBackoffMs'>;
   log: Logger;
 }
 
-/** What only this gateway knows of a machine. Times are on the monotonic clock. */
+/** A rented machine with its state in memory. Times are on the monotonic clock. */
 interface Machine {
   rental: Rental;
   /** `up` or `down` is under way, or the machine's agent is awaited */
@@ -83,7 +83,10 @@ export class Rentals implements Provisioner {
     return this.#machines.get(host)?.rental;
   }
 
-  /** False for a machine that is being given back. Its agent may live on briefly after `down`. */
+  /**
+   * Whether the host may get work. A machine that is being given back may not, although its agent
+   * can outlive `down` briefly.
+   */
   accepts(host: string): boolean {
     const machine = this.#machines.get(host);
     if (machine === undefined) return true;
@@ -98,7 +101,10 @@ export class Rentals implements Provisioner {
     return this.get(host)?.invitation === hashOf(secret);
   }
 
-  /** Gives the id of a machine that is starting to the first key that asks. Returns whether. */
+  /**
+   * Binds a starting machine's host id to the first key that asks. Returns whether `key` has the
+   * id.
+   */
   claim(host: string, key: string): boolean {
     const machine = this.#machines.get(host);
     if (machine?.rental.state !== 'starting' || (machine.rental.key ?? key) !== key) return false;
@@ -150,7 +156,8 @@ export class Rentals implements Provisioner {
     try {
       this.#store();
       await this.#options.share?.();
-      // An `up` that fails may have made a machine. One that ran before may have a kernel's state.
+      // Run `down` after a failed `up`, which may have created a machine. Spare a machine that was
+      // already running, because it may hold a kernel's state.
       if (before.state !== 'running') stateOnFailure = 'releasing';
       await this.#start(host, { type, secret }, signal);
       this.#noteRunning(machine);
@@ -190,7 +197,9 @@ export class Rentals implements Provisioner {
     this.#update(machine, { state: 'running', since, failure: undefined, invitation: undefined });
   }
 
-  /** Resolves after the first `down`. If that fails, it is repeated in the background. */
+  /**
+   * Gives a machine back. Resolves after one `down`; a failed one is repeated in the background.
+   */
   async disable(host: string): Promise<void> {
     const machine = this.#machines.get(host);
     if (machine !== undefined && !machine.isBusy) await this.#release(machine);
@@ -241,7 +250,7 @@ export class Rentals implements Provisioner {
   }
 
   #update(machine: Machine, fields: Partial<Rental>): void {
-    // The list belongs to the next gateway once this one has closed.
+    // After this gateway has closed, only its successor may write the list of rented machines.
     if (this.#closing.signal.aborted) return;
     machine.rental = { ...machine.rental, ...fields };
     try {

@@ -19,7 +19,7 @@ export interface Hints {
   notebookGpus?: number | 'default';
   /** the type or least size of this cell's GPUs, such as "A100 80GB"; '' for any */
   gpuType?: string;
-  /** the same from `%gpus`, for this cell and later ones */
+  /** the type or least size of GPU that `%gpus` sets for this cell and later ones */
   notebookGpuType?: string;
   /** the cell has no code but `%gpus`, or is a history command such as `%undo` */
   isOnlyMagic?: true;
@@ -51,7 +51,7 @@ const QUERY_STATEMENT = new RegExp(
 );
 const A_NUMBER = 'a number of GPUs, such as 0, 0.5 or 2, a type such as A100, a size such as 40GB';
 const NAMED_TYPE = /^type=(\w[\w.-]*)$/;
-/** Without `type=`, a word needs a letter and a digit, so that typing errors are still refused. */
+/** A GPU type written without `type=`. It needs a letter and a digit, so that typos are refused. */
 const BARE_TYPE = /^(any|(?=.*\d)(?=.*[a-zA-Z])\w[\w.-]*)$/;
 
 /**

@@ -15,7 +15,7 @@ export interface View {
   isHeard(host: string): boolean;
   /** a connected host that can read the store */
   hostWithStore(): string | undefined;
-  /** see `Provisioning` */
+  /** the number of further hosts that a new kernel can expect for its standby replicas */
   spareHosts(): number;
   /** the scheduler's number of the host; -1 when it is not up */
   numberOf(host: string): number;

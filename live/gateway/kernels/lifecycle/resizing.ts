@@ -16,7 +16,9 @@ import { leave } from './replica.ts';
  * one can have voted, so no copy that counts is ever dropped.
  */
 
-/** A host that has spoilt one attempt would otherwise delay the kernel's cells again and again. */
+/**
+ * Backoff after a failed attempt to add replicas, because each attempt delays the kernel's cells.
+ */
 const GROW_AGAIN_MS = 2_000;
 const MAX_GROW_AGAIN_MS = 300_000;
 
@@ -27,7 +29,10 @@ export function targetReplicas({ config }: State, meta: KernelMeta): number {
   return isReplicable ? config.replicas : 1;
 }
 
-/** Reads the scheduler's state, so it must not run while the scheduler's effects are performed. */
+/**
+ * Adjusts the kernel's number of replicas to the available hosts. Reads the scheduler's state, so
+ * it must not run while the scheduler's effects are performed.
+ */
 export function resize(context: Context): void {
   const { kernel, view } = context;
   const { life } = kernel;
@@ -37,11 +42,12 @@ export function resize(context: Context): void {
   const replicas = mustShrink(context, session) ? 1 : grownSize(context, session);
   if (replicas !== kernel.meta.replicas) annotated(context, { replicas });
   if (replicas === session.replicaCount) return;
-  // The next gateway must not take a kernel with several voters for one with a single log.
+  // Log the new number of replicas before adding any, or the next gateway would treat a kernel with
+  // several voters as having a single log.
   if (replicas > session.replicaCount && life.annotation !== 'logged') return;
   if (replicas < session.replicaCount) {
     if (mayHaveSeveralVoters(kernel)) {
-      // An earlier gateway's change has committed late.
+      // An earlier gateway's entry that shrinks the kernel has committed late, so undo it.
       annotated(context, { replicas: session.replicaCount });
       return;
     }
@@ -79,8 +85,9 @@ function mustShrink({ kernel, view }: Context, session: Session): boolean {
 }
 
 /**
- * A kernel grows between cells: a cell that began on the only replica has told its host that
- * nothing will ever replace it. A hibernated kernel grows once it is awake.
+ * The number of replicas that the kernel can grow to now. A kernel grows only while awake and
+ * between cells, because the host of a single replica assumes that its running cell never fails
+ * over.
  */
 function grownSize({ kernel, view, now }: Context, session: Session): number {
   const { meta, life, members } = kernel;

@@ -169,7 +169,8 @@ function tick(context: Context): void {
   const { life, isRetained } = kernel;
   const { links } = kernel.audience;
   readopt(context);
-  // The scheduler has not yet heard of a replica that `readopt` gives back.
+  // Resize the kernel only if no effect is pending: the scheduler does not yet know of a replica
+  // that `readopt` has restored.
   if (effects.length === 0) resize(context);
   if (links.size > 0 && !isRetained) kernel.activity.seenOpen(context.dateMs);
   if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
