@@ -79,6 +79,7 @@ function Host({ host, names }: { host: HostRow; names: ReadonlyMap<string, Holde
           />
         ))}
         {gpus.length === 0 && <span class="help">no GPUs</span>}
+        {host.gpuModels && <small>{host.gpuModels.join('; ')}</small>}
       </span>
       <GpuMemory gpus={host.gpuMemory} />
     </li>

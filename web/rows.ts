@@ -11,6 +11,7 @@ export interface HostRow {
   /** the gateway's explanation of the host's state, shown as a tooltip; '' if there is none */
   readonly note: string;
   readonly gpus: readonly GpuView[];
+  readonly gpuModels?: HostStatus['gpuModels'];
   readonly gpuMemory?: HostStatus['gpuMemory'];
   /** ids of the notebooks that have a replica on this host */
   readonly replicas: readonly string[];
@@ -65,7 +66,7 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
     return liveHost(host, seen, view === undefined);
   });
   // The scheduler requests a replacement for each lost host. Do not list it as an extra host.
-  let missing = rows.filter(({ state }) => state === 'lost').length;
+  let missing = told.filter(({ state, isRetired }) => state === 'down' && !isRetired).length;
   const others = [...allocated.values()]
     .map(scheduledHost)
     .filter(({ state }) => state !== 'coming' || missing-- <= 0);
@@ -73,7 +74,7 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
 }
 
 function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRow {
-  const { id, note, gpuMemory } = host;
+  const { id, note, gpuModels, gpuMemory } = host;
   // Show only the host's real GPUs: the scheduler pads small hosts to `gpusPerHost` with dummies.
   const gpus =
     seen?.gpus.slice(0, host.gpus || undefined) ?? Array.from({ length: host.gpus }, () => FREE);
@@ -81,6 +82,7 @@ function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boole
     id,
     note,
     gpus,
+    ...(gpuModels && { gpuModels }),
     ...(gpuMemory && { gpuMemory }),
     replicas: seen?.replicas ?? [],
     state: stateOf(host, seen, isLoading),
@@ -90,6 +92,8 @@ function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boole
 const FREE: GpuView = { state: 'free', notebook: '' };
 
 function stateOf(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRowState {
+  if (host.isRetired) return 'unused';
+  if (host.rental?.state === 'starting' && !host.up) return 'coming';
   if (host.state === 'down') return 'lost';
   if (host.state === 'drained' || host.state === 'idle') return 'unused';
   if (host.state === 'draining') return 'draining';

@@ -7,6 +7,8 @@ import { markKernel } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { activeCell, leaveHost, markActive, missingReplicas, stopAwaitingHosts } from './kernel.ts';
+import { prefersToStay, whyStuck } from './moves.ts';
+import { isDueForRelease } from './scaling.ts';
 
 /** On a live site the number of replicas is a target: a kernel has as many as its hosts allow. */
 
@@ -30,6 +32,28 @@ export function possibleReplicas(
     if (able.length + spareHosts >= count) return count;
   }
   return 1;
+}
+
+/**
+ * The container of a replica that should leave its rented host, but that no other host can take.
+ * While a cell `awaitsRun`, it may need any replica, so only a draining host counts.
+ */
+export function strandedContainer(
+  state: State,
+  session: Session,
+  awaitsRun: boolean,
+): number | undefined {
+  const stranded = session.replicas.find((replica, index) => {
+    const host = state.hosts[replica.host];
+    if (host === undefined || mayKeepReplicas(state, host, session.replicaCount)) return false;
+    if (whyStuck(state, session, index) !== '') return false;
+    if (host.state === 'draining') return true;
+    const keepsProcess = replica.state === 'ready' && prefersToStay(session, index);
+    return !awaitsRun && !keepsProcess && isDueForRelease(state, host);
+  });
+  if (stranded === undefined) return undefined;
+  const canMove = state.up.some((id) => admitsReplica(state, state.hosts[id]!, session));
+  return canMove ? undefined : stranded.container;
 }
 
 export function resizeKernel(state: State, { session: id, replicas, keeps }: KernelResized): void {

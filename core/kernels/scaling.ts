@@ -198,6 +198,13 @@ function comesBefore(a: Host, b: Host): boolean {
   return (a.containers.length - b.containers.length || a.id - b.id) < 0;
 }
 
+/** Whether the autoscaler would release the host now, if the host's replicas could leave. */
+export function isDueForRelease(state: State, host: Host): boolean {
+  const { excessSince } = state.scaling;
+  const hasWaited = excessSince !== -1 && state.now - excessSince >= state.config.scaleInHoldMs;
+  return hasWaited && state.up.length > upperLimit(state) && mayBeReleased(state, host);
+}
+
 function mayBeReleased(state: State, host: Host): boolean {
   return (
     host.allocated.gpuMillis === 0 &&

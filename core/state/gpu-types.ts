@@ -24,6 +24,11 @@ function leastMbOf(word: string): number | undefined {
   return unit === undefined ? undefined : Number(amount) * MB_PER_UNIT[unit.toLowerCase()]!;
 }
 
+/** Rewrites a GPU size such as "40 GB", as host lists show it, to the single word "40GB". */
+export function withJoinedSizes(text: string): string {
+  return text.replaceAll(/(\d) ([GM]i?B)\b/gi, '$1$2');
+}
+
 function partsOf(name: string): string[] {
   return name.toLowerCase().match(/[a-z0-9]+/g) ?? [];
 }
@@ -41,8 +46,10 @@ function isNamed(model: string, word: string): boolean {
 /** The bit set of the GPUs for which every word of `gpuType` holds. */
 export function matchingGpus(gpus: Gpus, gpuType: string): number {
   const { gpuModels = [], gpuSizesMb = [], gpuLabel = '' } = gpus;
-  const labels = gpuLabel.split(' ');
-  const words = gpuType.split(' ').filter((word) => word !== '' && !labels.includes(word));
+  const labels = withJoinedSizes(gpuLabel).split(' ');
+  const words = withJoinedSizes(gpuType)
+    .split(' ')
+    .filter((word) => word !== '' && !labels.includes(word));
   let matching = 0;
   for (const [gpu, model] of gpuModels.entries()) {
     const holds = (word: string): boolean => {
@@ -98,4 +105,15 @@ export function hasAllowedGpus(state: State, host: Host, cell: Execution, free: 
 /** Combines several requests for a GPU type or size into one that requires all of them. */
 export function allGpuTypes(...gpuTypes: readonly (string | undefined)[]): string {
   return gpuTypes.filter(Boolean).join(' ');
+}
+
+/** A `gpuType` in words that follow "GPU", such as "of type A100 with at least 40 GB". */
+export function gpuTypeText(gpuType: string): string {
+  const words = [...new Set(withJoinedSizes(gpuType).split(' '))];
+  const name = words.filter((word) => !SIZE.test(word)).join(' ');
+  const sizes = words.filter((word) => SIZE.test(word));
+  const [largest = ''] = sizes.sort((a, b) => leastMbOf(b)! - leastMbOf(a)!);
+  const [, amount, unit = ''] = SIZE.exec(largest) ?? [];
+  const gb = /^m/i.test(unit) ? (Number(amount) / 1024).toFixed(1) : amount;
+  return [name && `of type ${name}`, gb && `with at least ${gb} GB`].filter(Boolean).join(' ');
 }

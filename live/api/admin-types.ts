@@ -67,6 +67,8 @@ export interface HostStatus {
   excludedGpus?: number[];
   /** an operator has taken the host out of service, whether or not its agent is running */
   isDrained?: true;
+  /** the host is down on purpose: its key was revoked, or its rented machine was given back */
+  isRetired?: true;
   /** the host has missed heartbeats, and gets no new work */
   isSuspect?: true;
   /**

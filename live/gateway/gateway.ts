@@ -85,6 +85,8 @@ export interface GatewayOptions {
   settings?: HttpOptions['settings'];
   /** Called when a host connects, with the store for kernel state that the host says it uses. */
   onJoined?: (host: string, store: string | undefined) => void;
+  /** Called when the operator has revoked a host's key. */
+  onRevoked?: (host: string) => void;
   /** leader election between two gateways; undefined for a single gateway */
   leadership?: Leadership | undefined;
   /** scale between `config.minHosts` and the number of hosts; if omitted, all hosts are used */
@@ -288,7 +290,11 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   let http: HttpServer | undefined;
   const admin = new Admin({
     ...{ controlPlane, links, policyName, version, limits },
-    revokeKey: (host) => revoke(keysFolder, host).then(() => links.dropRevoked(host)),
+    revokeKey: async (host) => {
+      await revoke(keysFolder, host);
+      links.dropRevoked(host);
+      options.onRevoked?.(host);
+    },
     url: () => http?.url ?? '',
     journal: () => recording.journal.lines(),
     parts: recording.journal.parts,

@@ -40,6 +40,8 @@ async function follow(first: Server, second: Server): Promise<void> {
   await second.run('nbos uninstall');
   await first.run('systemctl restart nbos; nbos install');
   assert.match(await first.cell(ann, where), '5000000 first', 'the first server starts alone');
+  await first.run('nbos hosts revoke gpu2 && systemctl restart nbos && nbos install');
+  assert.not.match(await first.run('nbos hosts'), 'gpu2');
   assert.match(await first.ask(ann, 'GET /api/contents/ann/.env'), 'KEY=1');
   assert.match(await first.ask(ann, 'GET /api/contents/ann/disk/table'), 'rows');
 }

@@ -60,6 +60,17 @@ function status(hosts: HostStatus[], kernels: KernelStatus[] = []): SystemStatus
   return { gateway, hosts, kernels };
 }
 
+test('a host shows its GPU models, and a machine that starts or was given back is not lost', () => {
+  const gpuModels = ['NVIDIA L4, 22 GB'];
+  const down = { state: 'down', up: false } as const;
+  const hosts = [
+    told('h1', { ...down, gpuModels, isRetired: true }),
+    told('h2', { ...down, rental: { state: 'starting', since: '' } }),
+  ];
+  const [first, second] = hostRows(undefined, status(hosts));
+  assert.equal([first!.gpuModels, first!.state, second!.state], [gpuModels, 'unused', 'coming']);
+});
+
 test('each host has the state that matters most, and lost ones stay in the list', () => {
   const hosts = [
     told('h10', { isReserved: true }),

@@ -56,15 +56,18 @@ function fewReplicasText({ hosts, kernels }: SystemStatus): string[] {
 }
 
 export function hostsText(hosts: readonly HostStatus[]): string {
+  const hasModels = hosts.some(({ gpuModels }) => gpuModels?.length);
   const rows = hosts.map((host) => [
     host.id,
     host.state,
     host.pid === 0 ? '-' : String(host.pid),
     `${host.gpusCommitted} of ${host.gpus}`,
     host.replicas,
+    ...(hasModels ? [host.gpuModels?.join('; ') || '-'] : []),
     hostNote(host),
   ]);
-  return textTable(['host', 'state', 'pid', 'GPUs in use', 'replicas', 'note'], rows);
+  const models = hasModels ? ['GPU type'] : [];
+  return textTable(['host', 'state', 'pid', 'GPUs in use', 'replicas', ...models, 'note'], rows);
 }
 
 function hostNote({ note, unguardedGpus, hasSimulatedGpus }: HostStatus): string {

@@ -123,7 +123,11 @@ export async function install(given: Arguments): Promise<void> {
   const gpus = await untilServing(dataFolder(readSite(SITE_FILE).gateway.data));
   if (gpus === 0)
     warn(`no GPU was found. Install NVIDIA's driver, then: sudo systemctl restart ${NAME}`);
-  printResult(given, readyText(url, gpus), { url, gpus, needsRestart: false });
+  printResult(given, readyText(url, gpus, process.env['SUDO_USER']), {
+    url,
+    gpus,
+    needsRestart: false,
+  });
 }
 
 /** `nbos uninstall`: removes the service. All data stays, so that `nbos install` brings it back. */
@@ -248,11 +252,17 @@ const RESTART_TEXT = `The service still runs with its old settings. To restart i
   sudo nbos hosts drain h1 --wait 12h && sudo systemctl restart ${NAME} && sudo nbos install
   sudo nbos hosts enable h1`;
 
-function readyText(url: string | undefined, gpus: number): string {
+/** The installer's last message. Every user needs a Unix account, and root's is refused. */
+export function readyText(url: string | undefined, gpus: number, sudoUser = 'root'): string {
+  const adminCommands =
+    sudoUser === 'root'
+      ? `sudo useradd --create-home YOUR_NAME   # unless you have a Unix account here
+  sudo nbos token add YOUR_NAME --admin`
+      : `sudo nbos token add ${sudoUser} --admin`;
   return `NotebookOS serves ${counted(gpus, 'GPU')}${url === undefined ? '' : ` at ${url}`}
 Everybody with a Unix account here gets a sign-in link from: nbos login
 Make a token for yourself as administrator, and a link for each person who only has a browser:
-  sudo nbos token add ${process.env['SUDO_USER'] ?? 'NAME'} --admin
-  sudo nbos users add NAME
+  ${adminCommands}
+  sudo nbos users add NAME --create-accounts
 To add another GPU server: sudo nbos invite`;
 }

@@ -9,7 +9,9 @@ import { NO_STORE } from './system-options.ts';
 export function usedStores(data: string, { hosts, hostStores = {}, store }: ClusterFile): string[] {
   const own = store || `file:${join(data, 'store')}`;
   const reported = new Map(Object.entries(hostStores));
-  const urls = hosts.length === 0 ? [own] : hosts.map(({ id }) => reported.get(id) ?? own);
+  // A revoked host is no longer in `hosts`, but its store may still hold kernels.
+  const ids = [...hosts.map(({ id }) => id), ...reported.keys()];
+  const urls = ids.length === 0 ? [own] : ids.map((id) => reported.get(id) ?? own);
   return [...new Set(urls)].filter((url) => url !== NO_STORE);
 }
 

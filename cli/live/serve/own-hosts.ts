@@ -87,3 +87,11 @@ export function siteForHosts(
   };
   return { store: store || `file:${join(data, 'store')}`, ...portable, agents };
 }
+
+/** Removes a host from the stored list of hosts, unless the host is on the gateway's machine. */
+export function withoutJoinedHost(cluster: ClusterFile, id: string): ClusterFile {
+  const { joins, invitePort, hosts } = cluster;
+  const isLocal = hosts[0]?.id === id && Boolean(invitePort || hosts[0].devices);
+  if (joins === undefined || isLocal) return cluster;
+  return { ...cluster, hosts: hosts.filter((host) => host.id !== id) };
+}

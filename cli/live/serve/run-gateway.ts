@@ -71,7 +71,12 @@ import { unixOf } from './gateway-account.ts';
 import { labelLeadingPod } from './leading-pod.ts';
 import { leaveRoot, leavesRoot, type Reached } from './leave-root.ts';
 import { openLog } from './log.ts';
-import { afterInvitation, hasLocalProcesses, siteForHosts } from './own-hosts.ts';
+import {
+  afterInvitation,
+  hasLocalProcesses,
+  siteForHosts,
+  withoutJoinedHost,
+} from './own-hosts.ts';
 
 type Specs = KernelSpecs & Pick<InstalledSpecs, 'problems'>;
 
@@ -177,6 +182,10 @@ export async function runGateway(
         const before = cluster;
         cluster = withHost(cluster, id, store, log);
         if (isWritten && cluster !== before) rewrite(() => write(cluster), log);
+      },
+      onRevoked: (id) => {
+        cluster = withoutJoinedHost(cluster, id);
+        if (isWritten) rewrite(() => write(cluster), log);
       },
       site,
       hostOptions: sendsOptionsToHosts ? limitsOfHosts(described.limits) : undefined,
@@ -407,14 +416,14 @@ function endProcess(error: unknown): void {
 }
 
 /**
- * Rewrites cluster.json after a host has joined. A failure is only logged, because it merely means
- * that the gateway will not wait for that host after a restart.
+ * Rewrites cluster.json after a host has joined or was revoked. A failure is only logged, because
+ * it merely means that the gateway expects the wrong hosts after a restart.
  */
 function rewrite(write: () => void, log: Logger): void {
   try {
     write();
   } catch (error) {
-    log.warn({ err: error }, 'a host that joined could not be written down');
+    log.warn({ err: error }, 'the list of hosts could not be written down');
   }
 }
 

@@ -1,5 +1,10 @@
 import { NbosError } from '../../../core/errors.ts';
-import { allGpuTypes, hasGpuType, matchingGpus } from '../../../core/state/gpu-types.ts';
+import {
+  allGpuTypes,
+  gpuTypeText,
+  hasGpuType,
+  matchingGpus,
+} from '../../../core/state/gpu-types.ts';
 import { gpusText } from '../../../core/text.ts';
 import { type KernelMeta, usualNeed } from '../../log/entries.ts';
 import { type GpuList, gpuListOf, gpuListText, isLabel } from '../hosts/description.ts';
@@ -147,7 +152,7 @@ export class Allowance {
     const texts = [...new Set(lists.map(gpuListText))].filter((text) => text !== '');
     const isMixed = lists.some((list) => hasGpuType(list, gpuType, gpuMillis, true));
     return (
-      `no host can provide ${gpusText(Math.ceil(gpuMillis / 1000) || 1)} of the kind "${gpuType}". ` +
+      `no host can provide ${gpusText(Math.ceil(gpuMillis / 1000) || 1)} ${gpuTypeText(gpuType)}. ` +
       (texts.length === 0
         ? 'No host has reported a real GPU.'
         : `Hosts have: ${texts.join('; ')}.`) +
@@ -170,7 +175,7 @@ export class Allowance {
     const matching = matchingGpus(here, asked);
     if (matching !== 0 && (position?.kept?.cards ?? []).every((gpu) => matching & (1 << gpu)))
       return '';
-    return `moving to a GPU of the kind "${asked}" would lose unsaved state: ${kernel.holds}. End that, or restart the kernel.`;
+    return `moving to a GPU ${gpuTypeText(asked)} would lose unsaved state: ${kernel.holds}. End that, or restart the kernel.`;
   }
 
   /** Why a new number or type of GPUs for all of a notebook's cells suits no host; or ''. */

@@ -3,6 +3,7 @@ import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { type Execution, isUnderWay } from '../../../core/state/execution.ts';
 import { processIn } from '../../../core/state/gpu.ts';
+import { gpuTypeText } from '../../../core/state/gpu-types.ts';
 import { devicesOf } from '../../../core/state/host.ts';
 import type { Session } from '../../../core/state/session.ts';
 import type { State } from '../../../core/state/state.ts';
@@ -304,7 +305,7 @@ export class WaitNotices {
       const isTied = own?.canRestart === false || awaitsOwnGpu(state, session!, execution);
       if (isTied && isOwnGpuBusy(state, session!))
         return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);
-      const kind = execution.gpuType && ` of the kind "${execution.gpuType}"`;
+      const kind = execution.gpuType && ` ${gpuTypeText(execution.gpuType)}`;
       if (kind !== '' && session!.migrations.length > 0)
         return { lead: '', why: `the kernel is moving to a host with a GPU${kind}.` };
       let position = 1;

@@ -33,6 +33,8 @@ export interface KnownHosts {
   mismatchOf(host: string, type: string | undefined): string;
   /** Lists a host that has not connected yet. */
   expect(host: string): void;
+  /** Reports that the host's rented machine no longer exists. */
+  givenBack(host: string): void;
   /** Resolves with true once `holds()` is true, or with false if the signal aborts first. */
   until(holds: () => boolean, signal: AbortSignal): Promise<boolean>;
   /** one line about each host, for messages */

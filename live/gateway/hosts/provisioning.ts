@@ -41,7 +41,7 @@ export class Provisioning {
 
   constructor(options: ProvisioningOptions) {
     this.#options = options;
-    const { hosts } = options;
+    const { hosts, drains } = options;
     this.#provisioner = options.provisioner?.({
       free: () => hosts.free().map(({ id }) => id),
       silent: () => this.#silent(),
@@ -51,6 +51,10 @@ export class Provisioning {
       areKernelsKnown: options.isRecovered,
       mismatchOf: (id, type) => this.#mismatchOf(id, type),
       expect: (id) => hosts.expect(id),
+      givenBack: (id) => {
+        // A drain ends with its rented machine. Sites with older defaults keep the host id drained.
+        if (drains.has(id) && !this.rentsForStandbys) drains.end(hosts.get(id)!);
+      },
       until: (holds, signal) => options.waiters.until(holds, undefined, signal),
       described: () =>
         hosts
@@ -142,7 +146,10 @@ export class Provisioning {
   #silent(): string[] {
     const { hosts, drains, most } = this.#options;
     const known = hosts.all().flatMap(({ id, isRevoked }) => (isRevoked ? [] : id));
-    const others = Array.from({ length: most }, (_, at) => `h${at + 1}`);
+    // The id of a revoked own server is not rented, so it must not use up one of the `most` ids.
+    const revoked = hosts.all().filter((host) => host.isRevoked && this.isOwn(host));
+    const numbered = Array.from({ length: most + revoked.length }, (_, at) => `h${at + 1}`);
+    const others = numbered.filter((id) => !revoked.some((host) => host.id === id));
     const ids = [...new Set([...known, ...others])].slice(0, Math.max(most, known.length));
     return ids.filter(
       (id) => !hosts.isHeard(id) && !hosts.isUp(id) && !this.#leaving.has(id) && !drains.has(id),

@@ -206,13 +206,14 @@ export class Rentals implements Provisioner {
   }
 
   async #release(machine: Machine): Promise<void> {
-    const { cloud, limits, log } = this.#options;
+    const { cloud, hosts, limits, log } = this.#options;
     const { host } = machine.rental;
     if (this.#closing.signal.aborted) return;
     machine.isBusy = true;
     this.#update(machine, { state: 'releasing', invitation: undefined });
     try {
       await cloud.down(host, this.#closing.signal);
+      if (!this.#closing.signal.aborted) hosts.givenBack(host);
       this.#update(machine, {
         state: 'released',
         ...(machine.failedReleases > 0 && { failure: undefined }),

@@ -36,6 +36,8 @@ export function hostStatus(
     ...(allocated &&
       host.gpuReport && { gpuUse: host.gpuReport.gpus.map((_, at) => useOf(allocated, at)) }),
     ...(controlPlane.drains.has(id) ? { isDrained: true } : {}),
+    ...(state === 'down' &&
+      (host.isRevoked || rental?.state === 'released') && { isRetired: true }),
     ...(host.isSuspect ? { isSuspect: true } : {}),
     replicas,
     ...(rental &&

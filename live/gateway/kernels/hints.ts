@@ -1,3 +1,4 @@
+import { withJoinedSizes } from '../../../core/state/gpu-types.ts';
 import { HISTORY_MAGIC, historyCommandOf } from '../../log/history-command.ts';
 
 /**
@@ -107,7 +108,9 @@ function openQuotes(line: string, before: string): string {
 
 function wordsOf(text: string): string[] {
   const bare = text.split('#')[0]!.replaceAll(/\s*=\s*/g, '=');
-  return bare.split(/[\s,]+/).filter((word) => word !== '');
+  return withJoinedSizes(bare)
+    .split(/[\s,]+/)
+    .filter((word) => word !== '');
 }
 
 function gpusOf(word: string): number | undefined {

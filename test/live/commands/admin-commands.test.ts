@@ -4,6 +4,8 @@ import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { hostsText } from '../../../cli/live/inspect/status-text.ts';
+import { readyText } from '../../../cli/live/install/actions.ts';
 import { holdRunning, runningSystems } from '../../../live/client/running.ts';
 import { DEATH_LOGGED } from '../../../live/exit-diagnosis.ts';
 import { inFolder } from '../../cli/nbos.ts';
@@ -53,6 +55,17 @@ test('the table shortens the notice of a waiting cell, and the JSON does not', a
   Object.assign(gateway.status.kernels[0]!.queue[1]!, { reason, brief });
   assert.match(await works(['status'], gateway.env), '1 waiting: no GPU is free, 2.5 s');
   assert.match(await works(['status', '--json'], gateway.env), reason);
+});
+
+test('the list of hosts shows the types and sizes of real GPUs', () => {
+  const host = { ...gateway.status.hosts[0]!, gpuModels: ['NVIDIA L4, 22 GB'] };
+  assert.match(hostsText([host]), /GPU type.*NVIDIA L4, 22 GB/s);
+});
+
+test("the installer's hints make the Unix accounts that they need", () => {
+  for (const user of [undefined, 'root'])
+    assert.match(readyText(undefined, 1, user), /useradd .*YOUR_NAME.*token add YOUR_NAME/s);
+  assert.match(readyText(undefined, 1, 'ann'), /token add ann --admin.*NAME --create-accounts/s);
 });
 
 test('status, hosts and kernels for people', async () => {

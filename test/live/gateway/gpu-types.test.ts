@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
 import { shared } from '../../../core/policies/shared.ts';
-import { matchingGpus } from '../../../core/state/gpu-types.ts';
+import { gpuTypeText, matchingGpus } from '../../../core/state/gpu-types.ts';
 import { HostPool } from '../../../live/gateway/hosts/host-pool.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
@@ -146,6 +146,11 @@ test('only whole parts of a name match', () => {
   const expected = { L4: 0, A10: 0, l40s: 1, 'A100 SXM4': 2, rtx4090: 4, nvidia: 7, '-': 0 };
   for (const [type, bits] of Object.entries(expected))
     assert.is(matchingGpus({ gpuModels }, type), bits, type);
+});
+
+test('notices name a type and the largest size in words', () => {
+  assert.is(gpuTypeText('9012MB'), 'with at least 8.8 GB');
+  assert.is(gpuTypeText('A100 9012MB A100 40 GB'), 'of type A100 with at least 40 GB');
 });
 
 test.run();

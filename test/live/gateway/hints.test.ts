@@ -26,6 +26,7 @@ const READ: [string, Omit<Hints, 'notes'>][] = [
   ['import os\n%gpus default  # as before', { notebookGpus: 'default', notebookGpuType: '' }],
   ['%gpus 2 A100 80GB\nx', { notebookGpus: 2, notebookGpuType: 'A100 80GB' }],
   ['%gpus any\nx', { notebookGpuType: '' }],
+  ['%%gpus A100, 40 GB\nx', { gpuType: 'A100 40GB' }],
   ['%%gpus 40GB\nx', { gpuType: '40GB' }],
   ['# nbos: gpus=1 type=4090\nx', { gpus: 1, gpuType: '4090' }],
   ['text = """\n%gpus 2\n# nbos: gpus=4\n"""\n%gpus .5', { notebookGpus: 0.5 }],

@@ -23,7 +23,7 @@ let cloud: FakeCloud;
 let options: KitOptions;
 
 function start(own: string[], config: PartialConfig = {}): void {
-  const agents = new FakeAgents(4, 250);
+  const agents = new FakeAgents(config.hosts ?? 4, 250);
   cloud = new FakeCloud(agents, own);
   options = {
     known: own,
@@ -79,6 +79,88 @@ test('with one of three own servers dead, nothing is rented for the standbys', a
   await pause(5_000);
   await run('set b');
   assert.equal(cloud.calls, []);
+});
+
+/** Leaves a kernel with two replicas on own servers, and its last cell's on the rented h4. */
+async function spillOver(hosts = 4) {
+  start(['h1', 'h2', 'h3'], { hosts, minHosts: 1, gpusPerHost: 4 });
+  const { id, client, cell } = await begin('set score');
+  await client.reply(cell);
+  kit.agents.kill('h3');
+  await until(() => !kit.controlPlane.hosts.isUp('h3'), 'h3 is lost');
+  kit.agents.gpus = 4;
+  const runs = async (code: string): Promise<void> =>
+    assert.is((await client.reply(client.run(code)))['status'], 'ok');
+  await runs('%%gpus 4\nset model');
+  assert.equal(cloud.calls, ['up h4']);
+  return { id, client, runs, kernel: kit.controlPlane.table.get(id)! };
+}
+
+for (const state of ['idle', 'hibernated', 'drained'])
+  test(`the third replica keeps no machine rented: ${state}`, async () => {
+    const { id, runs, kernel } = await spillOver();
+    const { lifecycle, drains, hosts } = kit.controlPlane;
+    if (state === 'hibernated') await lifecycle.hibernate(kernel, false);
+    if (state === 'drained') drains.begin(hosts.get('h4')!);
+    await allReleased();
+    assert.ok(kernel.isAsleep, 'the variables were saved first');
+    await runs('print 1');
+    assert.equal(cloud.calls, ['up h4', 'down h4']);
+    await until(() => !hosts.isHeard('h4'), 'its last heartbeat has expired');
+    assert.ok(hostStatus(kit.controlPlane, hosts.get('h4')!).isRetired);
+    await runs('%%gpus 4\nprint 1');
+    await allReleased();
+    kit.agents.gpus = 2;
+    restart(['h1', 'h2']);
+    await kit.controlPlane.recovery.done;
+    kit.agents.hello('h3');
+    const group = kit.agents.groups.get(id)!;
+    await until(() => group.addresses.size === 3, 'the kernel has three replicas again');
+    assert.equal([...group.log.units.keys()].sort(), ['model', 'score']);
+  });
+
+test('a standby leaves its rented machine while the kernel trains on an own server', async () => {
+  const { id, client, kernel } = await spillOver();
+  const { drains, hosts } = kit.controlPlane;
+  drains.begin(hosts.get('h4')!);
+  const training = client.run('%%gpus 1\nhang');
+  await until(() => kernel.running !== undefined, 'the training runs');
+  drains.end(hosts.get('h4')!);
+  await allReleased();
+  kit.agents.end(id);
+  assert.is((await client.reply(training))['status'], 'ok');
+});
+
+test("a machine stays while the kernel's majority needs its replica", async () => {
+  const { runs } = await spillOver();
+  kit.agents.kill('h2');
+  await pause(10_000);
+  assert.equal(cloud.calls, ['up h4']);
+  await runs('print 1');
+});
+
+test('a hibernated kernel whose majority is on rented machines moves to the store', async () => {
+  const { id, client, runs, kernel } = await spillOver(5);
+  const { drains, hosts, kernels, lifecycle } = kit.controlPlane;
+  const training = client.run('%%gpus 4\nhang');
+  const other = await begin('%%gpus 4\nhang');
+  drains.begin(hosts.get('h2')!);
+  await until(() => !hosts.isUp('h2'), 'a standby has moved to a second rented machine');
+  await kernels.remove(other.id, true);
+  kit.agents.end(id);
+  await client.reply(training);
+  await lifecycle.hibernate(kernel, false);
+  await allReleased();
+  await runs('print 1');
+  assert.ok(kit.agents.groups.get(id)!.log.units.has('model'));
+});
+
+test('a revoked server leaves its place to a rented machine', async () => {
+  start(['h1', 'h2', 'h3', 'h4']);
+  const { hosts, provisioning } = kit.controlPlane;
+  assert.equal(provisioning.rentals!.available(), []);
+  hosts.revoke('h3');
+  assert.equal(provisioning.rentals!.available(), ['h5']);
 });
 
 test('after a rush the rented machine goes, although the own server was idle first', async () => {

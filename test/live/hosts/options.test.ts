@@ -10,6 +10,8 @@ import {
   describedCluster,
   liveConfig,
 } from '../../../cli/live/options/system-options.ts';
+import { usedStores } from '../../../cli/live/options/used-stores.ts';
+import { withoutJoinedHost } from '../../../cli/live/serve/own-hosts.ts';
 import { resolveConfig } from '../../../core/config/config.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
@@ -97,6 +99,17 @@ test('a data directory remembers containers and who may join', async () => {
   assert.equal(readCluster(data), joined);
   const again = await describedCluster({}, data);
   assert.equal(again, joined);
+});
+
+test("a revoked host is forgotten, but not its store, nor the gateway's own host", async () => {
+  const cluster = {
+    ...(await describedCluster({ listen: '10.0.0.1:7400' }, data)),
+    hosts: [{ id: 'h1', gpus: 8 }],
+    hostStores: { h1: 'file:/srv/store' },
+  };
+  const rest = withoutJoinedHost(cluster, 'h1');
+  assert.equal([rest.hosts, usedStores(data, rest)], [[], ['file:/srv/store']]);
+  assert.equal(withoutJoinedHost({ ...cluster, invitePort: 7400 }, 'h1').hosts, cluster.hosts);
 });
 
 test('scaling rounds are short unless the user names an interval, whichever that is', async () => {

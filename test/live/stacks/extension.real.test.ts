@@ -46,7 +46,13 @@ function writeNotebook(name: string, kernel: string, sources: readonly string[])
 
 test.before(async () => {
   if (missing !== '') return;
+  const hostTypes = [
+    { name: 'small', gpus: 2, gpuType: 'L4', vramMb: 2 * 24_576, maxHosts: 1 },
+    { name: 'large', gpus: 2, gpuType: 'H100', vramMb: 2 * 81_920, maxHosts: 1 },
+  ];
   const settings = [
+    '--set',
+    `hostTypes=${JSON.stringify(hostTypes)}`,
     '--set',
     'replicas=1',
     '--set',
@@ -145,14 +151,19 @@ testWithPart(
   async () => {
     await page.goto(`${url}/lab/tree/train.ipynb?token=lab-token`);
     await says('1 GPU on demand');
+    await choose('At least 80 GB');
     await choose('2 GPUs');
     await says('2 GPUs on demand');
+    await button().click();
+    await page.locator('.nbos-Menu .lm-mod-toggled').getByText('At least 80 GB').waitFor(WAIT);
+    await page.locator('.nbos-Menu').getByText('L4', { exact: true }).click();
     const { client: neighbour } = await system.notebook({ KERNEL_GPUS: '1' });
     neighbour.execute(`print("in")\n${held('left')}`);
     await neighbour.printed('in\n');
     await run(0);
     await says('Waiting for 2 GPUs');
     await cell(0).getByText('begin it with %%gpus 1').waitFor(WAIT);
+    await cell(0).getByText('2 GPUs of type L4').waitFor(WAIT);
     await picture('waiting');
     writeFileSync(join(folder, 'left'), '');
     await says('Holding 2 GPUs');

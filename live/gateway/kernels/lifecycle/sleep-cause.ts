@@ -3,6 +3,7 @@ import { allHeldBy } from '../../../log/losses.ts';
 import { caveatsOf, keepLevelOf, pinReason } from '../../../log/pins.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Context, View } from './context.ts';
+import { hasMajorityWithout, strandedReplica } from './stranded.ts';
 
 /** Whether a kernel's last process should end, and why. */
 
@@ -69,6 +70,11 @@ export function sleepCause(context: Context): SleepCause | undefined {
   if (relief !== undefined && ownLevel <= relief.keepLevel) {
     const { host, keepLevel } = relief;
     return { cause: 'memory', reason: `${host} was short of memory`, keepLevel };
+  }
+  const stranded = ownLevel === 0 ? strandedReplica(context) : undefined;
+  if (stranded?.member === kernel.executor && hasMajorityWithout(context, stranded)) {
+    const reason = `the rented machine ${stranded.host} was being given back`;
+    return { cause: 'idle', reason, keepLevel: 0 };
   }
   if (followsMemory(context)) {
     const minutes = limits.keepAwakeDays * DAY_MINUTES;

@@ -13,6 +13,7 @@ import { beginEmpty, restart, restarted } from './restart.ts';
 import { askStore, restoreAsked, restoring } from './restore.ts';
 import { founded, started, startReplicas, stop, woken } from './starts.ts';
 import { hasLivingLog, isWorthRetaining } from './status.ts';
+import { dropStrandedReplica } from './stranded.ts';
 import { verified } from './verification.ts';
 
 const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind>) => void } = {
@@ -172,6 +173,7 @@ function tick(context: Context): void {
   // Resize the kernel only if no effect is pending: the scheduler does not yet know of a replica
   // that `readopt` has restored.
   if (effects.length === 0) resize(context);
+  if (effects.length === 0) dropStrandedReplica(context);
   if (links.size > 0 && !isRetained) kernel.activity.seenOpen(context.dateMs);
   if (life.restart !== undefined && context.now > life.restart.until) restarted(context);
   // A kernel with a process per cell has lost its Raft log during a restart. No host would commit

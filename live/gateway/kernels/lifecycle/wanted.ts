@@ -2,12 +2,20 @@ import type { Context } from './context.ts';
 import { scalesToZero } from './scale-to-zero.ts';
 import { DAY_MINUTES, isOver, MINUTE_MS, sleepCause } from './sleep-cause.ts';
 import { cannotSleep } from './status.ts';
+import { hasMajorityWithout, strandedReplica } from './stranded.ts';
 
 /**
  * The desired state of a kernel's processes and data. `all`: every replica has a process. `front`:
  * only the replica that clients talk to has one.
  */
 export type Wanted = 'all' | 'front' | 'no-process' | 'archived' | 'deleted' | 'unchanged';
+
+/** Whether a rented machine can be released only after the kernel has moved to the store. */
+function keepsMachineRented(context: Context): boolean {
+  if (scalesToZero(context.view.core)) return true;
+  const stranded = strandedReplica(context);
+  return stranded !== undefined && !hasMajorityWithout(context, stranded);
+}
 
 /** The kernel's desired state. Decides standby shutdown, hibernation, archiving and expiry. */
 export function wanted(context: Context): Wanted {
@@ -18,7 +26,8 @@ export function wanted(context: Context): Wanted {
   if (cannotSleep(kernel)) return 'unchanged';
   if (kernel.isRetained) return kernel.isAsleep ? 'archived' : 'no-process';
   if (kernel.isNeeded) return 'all';
-  if (kernel.isAsleep && limits.forgetAfterDays > 0 && scalesToZero(view.core)) return 'archived';
+  if (kernel.isAsleep && limits.forgetAfterDays > 0 && keepsMachineRented(context))
+    return 'archived';
   const { lastActivityMs, lastOpenMs } = kernel.activity;
   const seenMs = Math.max(lastActivityMs, lastOpenMs);
   const isDueForArchive = isOver(context, limits.forgetAfterDays * DAY_MINUTES, seenMs);

@@ -74,12 +74,16 @@ def notebook_gpus(line: str) -> None:
 
 
 def choice_text(line: str) -> str:
+    line = re.sub(r'(?i)(\d) ([GM]i?B)\b', r'\1\2', line)
     words = re.sub(r'\s*=\s*', '=', line).replace(',', ' ').split()
     number = next((word for word in words if re.fullmatch(r'[\d./]+|default', word)), '')
     kind = ' '.join(word.removeprefix('type=') for word in words if word != number)
     named = {'': 'GPUs', 'default': 'as many GPUs as the kernel began with'}
     count = named.get(number) or gpus_text(number)
-    return count + {'': '', 'any': ' of any kind'}.get(kind, f' of the kind "{kind}"')
+    size = re.fullmatch(r'(?i)([\d.]+)([GM]i?B)', kind)
+    if size:
+        return f'{count} with at least {size[1]} {size[2]}'
+    return count + {'': '', 'any': ' of any kind'}.get(kind, f' of type {kind}')
 
 
 def gpus_text(count: str) -> str:
