@@ -168,7 +168,7 @@ function checkDrained(state: State): void {
 }
 
 /** A new site gets as many runs as all other kinds together. */
-const SEEDS = seedCount(700);
+const SEEDS = seedCount(700, 100);
 
 for (const [kind, draw, play, count] of [
   ['runs', randomRun, run, Math.ceil((SEEDS * 3) / 7)],

@@ -6,7 +6,7 @@ import { inVirtualTime } from '../../virtual-time.ts';
 import { type Extra, type Site, Swarm } from './swarm/swarm.ts';
 
 /** for each of the two kinds of site */
-const SEEDS = seedCount(1_000);
+const SEEDS = seedCount(1_000, 100);
 const REGRESSIONS = Object.values({
   'the scheduler is told of a running cell whose GPUs are taken': [100661, 101303],
   'a cell is placed on a replica that its log is leaving': [200746],
