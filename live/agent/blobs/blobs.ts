@@ -33,11 +33,13 @@ const MOST_OFFERED_AT_ONCE = 2_000;
  */
 const MOST_LINKED_AT_ONCE = 64;
 
+type FetchOutcome = 'stored' | 'elsewhere' | 'no-room';
+
 /** A pending download of one blob. */
 interface Fetch {
   from: string;
   lastAt: number;
-  settle(outcome: 'stored' | 'elsewhere'): void;
+  settle(outcome: FetchOutcome): void;
 }
 
 /** The messages with which agents offer, request and transfer blobs. */
@@ -89,11 +91,11 @@ export class PeerBlobs implements Blobs {
       this.#files,
       carry,
       log,
-      (kernel, hash, stored) => {
+      (kernel, hash, progress) => {
         const fetch = this.#fetches.get(`${kernel}/${hash}`);
         if (fetch === undefined) return;
         fetch.lastAt = performance.now();
-        if (stored) fetch.settle('stored');
+        if (progress !== 'written') fetch.settle(progress);
       },
       onFull,
     );
@@ -405,7 +407,13 @@ export class PeerBlobs implements Blobs {
     while (!this.#closed && (hosts.length > 0 || this.#store !== undefined)) {
       for (const host of hosts) {
         if ((await this.#files.size(kernel, hash)) === bytes) return;
-        if ((await this.#fetch(host, kernel, hash)) === 'stored') return;
+        const outcome = await this.#fetch(host, kernel, hash);
+        if (outcome === 'stored') return;
+        if (outcome === 'no-room')
+          throw new NbosError(
+            'disk-full',
+            `the kernel's variables do not fit on ${this.#host} until somebody frees disk space there`,
+          );
       }
       if (await restored(this.#files, this.#store, kernel, { hash, bytes }, this.#log)) return;
       if (performance.now() + RETRY_MS > until) break;
@@ -419,7 +427,7 @@ export class PeerBlobs implements Blobs {
     );
   }
 
-  #fetch(host: string, kernel: string, hash: string): Promise<'stored' | 'elsewhere'> {
+  #fetch(host: string, kernel: string, hash: string): Promise<FetchOutcome> {
     const key = `${kernel}/${hash}`;
     return new Promise((resolve) => {
       const watch = setInterval(() => {

@@ -26,14 +26,16 @@ interface Arrival {
   readonly queue: LimitFunction;
 }
 
+/** A chunk has been written, the whole blob is stored, or the disk had no room for the blob. */
+type Progress = 'written' | 'stored' | 'no-room';
+
 /** Takes blobs that other hosts send, verifies them and makes them durable. */
 export class BlobReceiver {
   readonly #files: BlobFiles;
   readonly #carry: Carry;
   readonly #log: Logger;
   readonly #arrivals = new Map<string, Arrival>();
-  /** Called after each chunk, and once more when the blob is stored. */
-  readonly #onProgress: (kernel: string, hash: string, stored: boolean) => void;
+  readonly #onProgress: (kernel: string, hash: string, progress: Progress) => void;
   /** Called with the size of a blob for which the disk had no room. */
   readonly #onFull: ((kernel: string, bytes: number) => void) | undefined;
 
@@ -41,7 +43,7 @@ export class BlobReceiver {
     files: BlobFiles,
     carry: Carry,
     log: Logger,
-    onProgress: (kernel: string, hash: string, stored: boolean) => void,
+    onProgress: (kernel: string, hash: string, progress: Progress) => void,
     onFull?: (kernel: string, bytes: number) => void,
   ) {
     this.#onFull = onFull;
@@ -108,7 +110,7 @@ export class BlobReceiver {
         arrival.hashing.advance(end);
         this.#carry(from, { t: 'blob-ack', kernel, hash, offset });
       }
-      this.#onProgress(kernel, hash, false);
+      this.#onProgress(kernel, hash, 'written');
       if (end < total) return;
       const found = arrival.hashing ? await arrival.hashing.finish(total) : hashOf(chunk);
       arrival.hashing = undefined;
@@ -146,13 +148,14 @@ export class BlobReceiver {
     const { from, kernel, hash } = arrival;
     if (this.#arrivals.get(key) === arrival) this.#arrivals.delete(key);
     this.#carry(from, { t: 'blob-stored', kernel, hash, ok: true, message: '' });
-    this.#onProgress(kernel, hash, true);
+    this.#onProgress(kernel, hash, 'stored');
   }
 
   #refuse(key: string, arrival: Arrival, message: string, isFull = false): void {
     const { from, kernel, hash } = arrival;
     this.#abandon(key, arrival);
     this.#carry(from, { t: 'blob-stored', kernel, hash, ok: false, message, isFull });
+    if (isFull) this.#onProgress(kernel, hash, 'no-room');
   }
 
   #abandon(key: string, arrival: Arrival): void {

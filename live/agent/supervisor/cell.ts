@@ -37,7 +37,21 @@ export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 
     suspendedMs: 0,
     isInterrupted: false,
   };
-  if (fault === 'yield') conclude(context, YIELD);
+  if (fault === 'yield' || prefersOtherHost(context, state.cell)) conclude(context, YIELD);
+}
+
+/**
+ * A replica without spare disk space for the variables gives a cell back once, because a majority
+ * of the replicas already has their files.
+ */
+function prefersOtherHost(context: Context, cell: Cell): boolean {
+  const { facts, replica } = context;
+  if (facts.isLoaded || replica.log().meta?.replicas === 1) return false;
+  return yieldsOf(context, cell) === 0 && facts.lacksDisk;
+}
+
+function yieldsOf({ replica }: Context, { start }: Cell): number {
+  return replica.log().open.get(start.cell)?.yields ?? 0;
 }
 
 export function enter({ now, limits }: Context, phase: Preparing, stage: Preparing['stage']): void {
@@ -124,9 +138,9 @@ export function loseProcess(context: Context, why: string): void {
  * The outcome of a cell whose process died. A cell that had not begun goes back to the scheduler,
  * but at most `maxYields` times, because user code can make a cell look as if it had not begun.
  */
-function outcomeOfLoss({ facts, replica, limits }: Context, cell: Cell, why: string): Outcome {
-  const yields = replica.log().open.get(cell.start.cell)?.yields ?? 0;
-  if (!facts.hasBegun && yields < limits.maxYields) return YIELD;
+function outcomeOfLoss(context: Context, cell: Cell, why: string): Outcome {
+  const { facts, replica, limits } = context;
+  if (!facts.hasBegun && yieldsOf(context, cell) < limits.maxYields) return YIELD;
   const when = facts.diedRecording
     ? "while NotebookOS recorded its variables, not in the cell's own code. If it crashed, please report this as a fault of NotebookOS"
     : `while this ${workOf(replica.log().meta)} ran`;

@@ -28,6 +28,7 @@ export interface ReplicaView {
 /** The facts about the current process that the supervisor reads; see KernelProcess. */
 export interface ProcessView {
   readonly isLoaded: boolean;
+  readonly lacksDisk: boolean;
   readonly hasWaiting: boolean;
   readonly cuda: CudaFacts;
   readonly hasBegun: boolean;

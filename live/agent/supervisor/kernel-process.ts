@@ -167,17 +167,18 @@ export class KernelProcess {
 
   /** Whether this is a standby whose host has no spare memory or disk for the changed variables. */
   lacksRoom(): boolean {
-    return this.#lacksDisk() || this.#lacksMemory();
+    return this.#isStandby && (this.lacksDisk || this.#lacksMemory());
   }
 
-  #lacksDisk(): boolean {
+  /** Whether the host has no spare disk space for the variables that the process lacks. */
+  get lacksDisk(): boolean {
     const { table, hasDiskFor } = this.#deps;
-    return this.#isStandby && !hasDiskFor(this.#units.lacking(table.log.units));
+    return !hasDiskFor(this.#units.lacking(table.log.units));
   }
 
   #lacksMemory(): boolean {
     const { memory, table } = this.#deps;
-    if (!this.#isStandby || !this.#isBehind) return false;
+    if (!this.#isBehind) return false;
     const mb = this.#spare.growthMb(this.#units.lacking(table.log.units), this.#units.imports);
     return mb >= MIN_BUDGETED_MB && !memory.fits(table.log.meta!.userId, mb);
   }
@@ -216,8 +217,10 @@ export class KernelProcess {
     return this.#life?.runtime.diedRecording === true;
   }
 
-  /** Text for users on what the process is doing during a slow load, or ''. */
+  /** Text for users on why loading the variables takes long, or ''. */
   get slowLoad(): string {
+    const unfetched = this.#life?.unfetched;
+    if (unfetched && !this.#isStandby && !this.#life?.loading) return unfetched.why;
     const watch = this.#life?.loading?.watch;
     return watch?.isSlow ? watch.activity : '';
   }
@@ -383,7 +386,7 @@ export class KernelProcess {
     this.#awaitsRoom = this.lacksRoom();
     const { isSpared } = this;
     if (isSpared) this.#tellReady(life);
-    if (isSpared && this.#lacksDisk()) return;
+    if (isSpared && this.lacksDisk) return;
     life.isSyncing = true;
     this.use((runtime) =>
       isSpared ? this.#spare.fetch(this.#deps.ensure) : this.#takeOver(life, runtime),

@@ -204,7 +204,8 @@ test('a disk that is full refuses, and goes on when there is space', async () =>
   second.blobs.setFull(true);
   third.blobs.setFull(true);
   const blob = await spooled(first, bytes(3 * MIB));
-  assert.is(await codeOf(first.blobs.replicate(KERNEL, [blob], NAMES, 2)), 'blob-lost');
+  assert.is(await codeOf(first.blobs.replicate(KERNEL, [blob], NAMES, 2)), 'disk-full');
+  assert.is(await codeOf(second.blobs.ensure(KERNEL, [blob], NAMES)), 'disk-full');
   second.blobs.setFull(false);
   third.blobs.setFull(false);
   await first.blobs.replicate(KERNEL, [blob], NAMES, 3);

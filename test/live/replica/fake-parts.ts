@@ -202,6 +202,7 @@ export class FakeBlobs implements Blobs {
       const found = world.hosts.some(
         (host) => host.blobs.has(hash) && (host.name === name || world.connected(host.name, name)),
       );
+      if (this.#host.isDiskFull) throw new NbosError('disk-full', `${name} is full`);
       if (!found) throw new NbosError('blob-lost', `no host has ${hash}`);
       this.#host.blobs.add(hash);
     }

@@ -3,9 +3,9 @@ import * as assert from 'uvu/assert';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { lagOf } from '../../../live/log/pins.ts';
 import { NEWEST_DEFAULTS, siteDefaults } from '../../../live/site-defaults.ts';
-import { runCell, sound, started } from './driver.ts';
+import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
 import { HUGE } from './fake-python.ts';
-import type { World } from './world.ts';
+import { startOf, type World } from './world.ts';
 
 const COPY_MS = 4_000;
 
@@ -58,13 +58,21 @@ test('a standby without spare memory loads the variables only for a cell', async
   assert.equal(variablesOn(world, 'h2'), { table: HUGE, x: 1 });
 });
 
-test('a standby without spare disk fetches the variables only for a cell', async () => {
+test('a standby without spare disk gives a cell back once, and then fetches for it', async () => {
   const world = await started();
   world.host('h2').lacksDisk = true;
   await runCell(world, 0, `table=${HUGE}`, 1);
   await world.run(2_000);
   assert.equal([world.host('h2').blobs.size, variablesOn(world, 'h3')], [0, { table: HUGE }]);
-  await runCell(world, 1, 'x=1', 2);
+  const host = world.host('h2');
+  host.isDiskFull = true;
+  assert.is(await runCell(world, 1, 'x=1', 2), undefined);
+  assert.ok(notices(world, 'yielded').length > 0);
+  host.replica!.propose([startOf(1, 3, nextEpoch(), 2)]).catch(assert.unreachable);
+  assert.ok(await world.run(5_000, () => host.replica!.position().loading === 'h2 is full'));
+  host.isDiskFull = false;
+  assert.ok(await world.run(10_000, () => decisionOf(world, 1)?.type === 'end'));
+  assert.is(host.replica!.position().loading, undefined);
   assert.equal(variablesOn(world, 'h2'), { table: HUGE, x: 1 });
 });
 

@@ -249,6 +249,8 @@ export class Host {
   copyMs = 5;
   /** Whether the host's disk takes no blob from others, unless it fetches one. */
   lacksDisk = false;
+  /** Whether fetching a blob fails too. */
+  isDiskFull = false;
   readonly ram = { totalMb: 10_000, availableMb: 10_000 };
 
   #options(): Parameters<typeof reopenReplica>[0] {
