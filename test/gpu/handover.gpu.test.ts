@@ -104,6 +104,27 @@ onPretend(
   },
 );
 
+/** Makes the write of each blob take a second. */
+const SLOW_BLOBS = `import sys
+sys.addaudithook(eval("lambda event, arguments: event == 'open' and 'spool' in str(arguments[0]) and time.sleep(1)",
+    {'time': __import__('time')}))`;
+
+onPretend(test, 'a cell does not begin to save a model that was too slow before', async () => {
+  const host = await OneHost.up(['slowSaveMs=1', 'saveShare=0', 'saveIdleMs=1h'], 1, []);
+  try {
+    const ann = await host.notebook();
+    const lags = async () => (await host.system.kernel(ann.id)).pinKinds?.includes('lag') === true;
+    await ann.printed('import torch; w = torch.zeros(16 << 18).cuda()');
+    await ann.printed(`w.copy_(torch.rand(16 << 18))\n${SLOW_BLOBS}`);
+    await host.system.until('the cell lags', lags);
+    await host.system.until('a pause has saved it', async () => !(await lags()));
+    const copiedMb = await ann.printed(`w[:1].copy_(torch.ones(1)); print(${COPIED_MB})`);
+    assert.is(await ann.printed(`print(${COPIED_MB})`), copiedMb);
+  } finally {
+    await host.stop();
+  }
+});
+
 /** Stands for a full disk: the kernel finds no free space while the file `full` exists. */
 const FULL_DISK = `import os, torch
 os.statvfs = lambda _: os.statvfs_result(
@@ -125,6 +146,22 @@ ifParking(test)('a parked model that had no room on disk is saved once there is'
     await host.system.until('the model is saved', async () => !(await isHeldBack()));
     assert.is((await host.system.nbos(['sleep', ann.id, '--force'])).status, 0);
     assert.match(await ann.printed('print(step, w.is_cuda, w.cpu()[7].item())'), '2 True 7');
+  } finally {
+    await host.stop();
+  }
+});
+
+test('saving resumes when there is room, however slow the last attempt was', async () => {
+  const host = await OneHost.up(['slowSaveMs=1', 'saveShare=0', 'saveIdleMs=1h'], 1, []);
+  try {
+    const ann = await host.notebook();
+    const pins = async () => (await host.system.kernel(ann.id)).pinKinds ?? [];
+    const [folder] = (await ann.printed(FULL_DISK)).split('\n');
+    await ann.printed('w = torch.ones(256 << 18).cuda()');
+    await host.system.until('the model is held back', async () => (await pins()).includes('disk'));
+    await ann.printed('w[:1].copy_(torch.zeros(1));');
+    rmSync(join(folder!, 'full'));
+    await host.system.until('the model is saved', async () => (await pins()).length === 0);
   } finally {
     await host.stop();
   }

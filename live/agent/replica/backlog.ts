@@ -1,6 +1,7 @@
 import { inBackground } from '../../async/background.ts';
 import { isUnnamed } from '../../log/delta.ts';
 import type { CellTimings } from '../../log/entries.ts';
+import { shortagePins } from '../../log/losses.ts';
 import { heldBy, lagOf, pinFields, pinReason } from '../../log/pins.ts';
 import { NO_GPU_SYNC_LIMIT_MB } from '../../site-defaults.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
@@ -131,6 +132,8 @@ export class Backlog {
   get isSaveDue(): boolean {
     const { slowSaveMs, saveShare, saveIdleMs } = this.#deps.limits;
     if (slowSaveMs === 0 || this.#saveMs <= slowSaveMs || !this.#lags) return true;
+    // A user who makes room, or deletes what did not fit, expects saving to resume.
+    if (shortagePins(this.#deps.table.log).length > 0) return true;
     const isEarned = saveShare * this.#ranMs >= this.#saveMs;
     return isEarned || this.#insistMs > 0 || this.#deps.now() >= this.#lastCellAt + saveIdleMs;
   }

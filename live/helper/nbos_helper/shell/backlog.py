@@ -16,7 +16,7 @@ import sys
 import time
 from typing import Any
 
-from ..budget import Limit, PutOff
+from ..budget import SMALL_BYTES, Limit, PutOff
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies
 from ..kernel import HELPER
@@ -69,6 +69,9 @@ class Backlog:
         self.is_on_cards = self.had_lease = False
         # The largest budget, in seconds, that was too small to save the unsaved cells.
         self.failed_seconds = 0.0
+        # The GPU units of the last save of unsaved cells, and its duration in seconds.
+        self.late_units: set[str] = set()
+        self.late_seconds = 0.0
         # After an error, cells have no budget until a capture succeeds, so that they report it.
         self.has_failed = False
         # Ids of the units that those cells, and the running one, can have touched.
@@ -129,9 +132,16 @@ class Backlog:
         self.failed_seconds = seconds
         limit = Limit(seconds)
         # Copying has its own cost, so do not begin with GPU state that is known to be too large.
-        if not has_size_limit and size_of(registry, self.reached) > limit.buffer_bytes:
+        if not has_size_limit and self.is_too_large(registry, limit):
             raise PutOff
         return copies, limit
+
+    def is_too_large(self, registry: Any, limit: Limit) -> bool:
+        """Judges the GPU state that the cell can have touched by its size, and by its last save."""
+        # A save in a pause may have found its copies ready, which is about half of the work.
+        was_slow = 2 * self.late_seconds > limit.seconds
+        return (size_of(registry, self.reached) > limit.buffer_bytes
+                or (was_slow and size_of(registry, self.reached & self.late_units) > SMALL_BYTES))
 
     def for_collect(self, is_flush: bool) -> Copies:
         """Raises PutOff if unsaved large GPU state has no copy in host memory, unless flushing."""
@@ -172,6 +182,10 @@ class Backlog:
         if not (self.held_back and self.copies and self.copies.is_complete):
             self.copies = None
         self.is_on_cards = self.had_lease = self.has_failed = False
+
+    def saved_late(self, copies: Copies, seconds: float) -> None:
+        """Call when a `collect` has saved the cells that were put off."""
+        self.late_units, self.late_seconds = set(copies.wanted or ()), seconds
 
     def put_off(self, count: int, copies: Copies | None) -> None:
         """`copies` is None if no capture was tried."""
