@@ -146,9 +146,11 @@ async function live(modelMb: number, options: object, isUnsaved = false) {
 async function simulated(lab: Lab, modelMb: number, changedMb: number, options: object) {
   const builder = new TraceBuilder();
   const shape = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
+  // A trace's figure is the peak of the whole process.
+  const gpuMemoryMb = modelMb + COMMON.gpuContextMb;
   for (const [user, cells] of USERS.entries()) {
     const id = `user${user}`;
-    const session = builder.addSession({ id, startMs: 0, endMs: 900_000, gpuMemoryMb: modelMb });
+    const session = builder.addSession({ id, startMs: 0, endMs: 900_000, gpuMemoryMb });
     // Live, too, the kernels have started before the first cell.
     let atMs = 120_000;
     for (const { pauseMs, workMs } of cells) {
