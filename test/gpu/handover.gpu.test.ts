@@ -114,8 +114,7 @@ onPretend(test, 'a cell does not begin to save a model that was too slow before'
   try {
     const ann = await host.notebook();
     const lags = async () => (await host.system.kernel(ann.id)).pinKinds?.includes('lag') === true;
-    await ann.printed('import torch; w = torch.zeros(16 << 18).cuda()');
-    await ann.printed(`w.copy_(torch.rand(16 << 18))\n${SLOW_BLOBS}`);
+    await ann.printed(`import torch; w = torch.rand(32 << 18).cuda()\n${SLOW_BLOBS}`);
     await host.system.until('the cell lags', lags);
     await host.system.until('a pause has saved it', async () => !(await lags()));
     const copiedMb = await ann.printed(`w[:1].copy_(torch.ones(1)); print(${COPIED_MB})`);

@@ -16,7 +16,7 @@ import sys
 import time
 from typing import Any
 
-from ..budget import SMALL_BYTES, Limit, PutOff
+from ..budget import Limit, PutOff
 from ..gpu.cards import CARDS
 from ..gpu.copies import Copies
 from ..kernel import HELPER
@@ -28,6 +28,8 @@ from .pins import Pin
 LAG = 'the saved state lags: '
 # A capture between cells may run this long even if a cell waits, so that a small state gets saved.
 GRACE_SECONDS = 0.05
+# After a slow save, a cell tries to save only this share of the usual amount of GPU state.
+SLOW_SAVE_SHARE = 1 / 8
 SCALARS = (int, float, str, bool, bytes, type(None))
 
 
@@ -69,8 +71,7 @@ class Backlog:
         self.is_on_cards = self.had_lease = False
         # The largest budget, in seconds, that was too small to save the unsaved cells.
         self.failed_seconds = 0.0
-        # The GPU units of the last save of unsaved cells, and its duration in seconds.
-        self.late_units: set[str] = set()
+        # How long the last `collect` took that saved cells which had been put off.
         self.late_seconds = 0.0
         # After an error, cells have no budget until a capture succeeds, so that they report it.
         self.has_failed = False
@@ -137,11 +138,11 @@ class Backlog:
         return copies, limit
 
     def is_too_large(self, registry: Any, limit: Limit) -> bool:
-        """Judges the GPU state that the cell can have touched by its size, and by its last save."""
+        """Whether saving the GPU state that the cell can have touched would exceed the limit."""
         # A save in a pause may have found its copies ready, which is about half of the work.
         was_slow = 2 * self.late_seconds > limit.seconds
-        return (size_of(registry, self.reached) > limit.buffer_bytes
-                or (was_slow and size_of(registry, self.reached & self.late_units) > SMALL_BYTES))
+        share = SLOW_SAVE_SHARE if was_slow else 1
+        return size_of(registry, self.reached) > share * limit.buffer_bytes
 
     def for_collect(self, is_flush: bool) -> Copies:
         """Raises PutOff if unsaved large GPU state has no copy in host memory, unless flushing."""
@@ -182,10 +183,6 @@ class Backlog:
         if not (self.held_back and self.copies and self.copies.is_complete):
             self.copies = None
         self.is_on_cards = self.had_lease = self.has_failed = False
-
-    def saved_late(self, copies: Copies, seconds: float) -> None:
-        """Call when a `collect` has saved the cells that were put off."""
-        self.late_units, self.late_seconds = set(copies.wanted or ()), seconds
 
     def put_off(self, count: int, copies: Copies | None) -> None:
         """`copies` is None if no capture was tried."""

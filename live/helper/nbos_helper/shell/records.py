@@ -343,7 +343,7 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
             copies = BACKLOG.for_collect(is_flush)
             delta = with_unsent(capture_delta(ALL_NAMES, copies, limit=limit))
             if has_lagged:
-                BACKLOG.saved_late(copies, time.perf_counter() - started)
+                BACKLOG.late_seconds = time.perf_counter() - started
         except PutOff:
             if limit is not None and copies is not None and not copies.is_put_off:
                 limit.has_ended_capture = True
