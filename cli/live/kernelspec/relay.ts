@@ -146,7 +146,14 @@ export class Relay {
     const answer = (type: string, content: object): void => {
       const session = this.#kernel?.session ?? header.session;
       const parts = { header: newHeader(type, session), parent: message.header, content };
+      const announce = (execution_state: string): void => {
+        const status = { header: newHeader('status', session), content: { execution_state } };
+        this.answer('iopub', messageOf({ ...status, parent: message.header }), status.header);
+      };
+      // VS Code counts a request as answered only once the status `idle` has followed its reply.
+      announce('busy');
       this.#send(this.#control, zmqFrames(messageOf(parts), this.#connection.key, identities));
+      announce('idle');
     };
     if (header.msg_type === 'interrupt_request') {
       this.interrupt().then(

@@ -21,7 +21,7 @@ export async function folderByName(
   const found = await foldersWith(name, home.cwd, settings);
   if (found[0] === home.cwd && found.length === 1) return home;
   const start =
-    "NotebookOS: VS Code does not tell a server the notebook's folder. This kernel works in";
+    "NotebookOS: VS Code does not tell a server the notebook's folder.\nThis kernel works in";
   if (found.length === 1) {
     const guess = `${start} ${found[0]}, which has a ${name}. ${copyAdvice('your folder')}\n`;
     return { ...home, cwd: found[0]!, guess };

@@ -78,7 +78,7 @@ export class VsCodeWindow {
   }
 
   async interrupt(): Promise<void> {
-    await this.#send('control', 'interrupt_request');
+    await this.done(await this.#send('control', 'interrupt_request'));
   }
 
   submit(code: string): Promise<Answer> {
