@@ -17,6 +17,7 @@ import gzip  # noqa: E402
 import importlib.util  # noqa: E402
 import json  # noqa: E402
 import os  # noqa: E402
+import shutil  # noqa: E402
 import subprocess  # noqa: E402
 import tempfile  # noqa: E402
 from pathlib import Path  # noqa: E402
@@ -24,10 +25,12 @@ from typing import Any, NoReturn  # noqa: E402
 from urllib.parse import unquote  # noqa: E402
 
 EXPLAINED = 3
+# With less free disk space, Git could leave a course's files half written.
+MIN_FREE_BYTES = 10 << 20
 FAILURES = {
     'nbconvert': 'This notebook could not be converted. Save it, and try again.',
-    'nbgitpuller': 'The course could not be copied into your folder. '
-                   'Try again, or send the details below to your instructor.',
+    'nbgitpuller': 'The course could not be copied into your folder. Check that you have '
+                   'disk space for it and try again, or send the details below to your instructor.',
 }
 
 
@@ -84,8 +87,17 @@ def check_reachable(repo: str, branch: str) -> None:
         explain(f'The course has no {lacking}. Ask your instructor to check the link.')
 
 
+def check_room() -> None:
+    disk = shutil.disk_usage('.')
+    # Some network file systems report no size.
+    if disk.total and disk.free < MIN_FREE_BYTES:
+        explain('The disk is too full for this course. Delete some files or tell your '
+                'instructor, and then open the link again.')
+
+
 def pull(nbgitpuller: Any, repo: str, folder: str, branch: str) -> str:
     os.environ['GIT_TERMINAL_PROMPT'] = '0'
+    check_room()
     origin = repo
     # nbgitpuller would update whichever repository holds the folder.
     if os.path.lexists(folder):

@@ -43,6 +43,10 @@ testWithPart(test, missing, "another account's course is fetched without its con
     assert.is(pull(`file://${encodeURI(source)}`, 'second').status, 0);
     assert.match(pull(source, 'third', 'master').stdout, /^The course has no branch "master"/);
     assert.match(pull(join(home, 'gone'), 'third').stdout, 'Ask your instructor');
+    const full = 'mkdir full; mount -t tmpfs -o size=1m none full; cd full; exec "$@"';
+    const request = JSON.stringify({ repo: source, folder: 'course', branch: '' });
+    const words = ['-m', 'sh', '-c', full, 'sh', PYTHON, '-I', TOOL, '', 'nbgitpuller', request];
+    assert.match(spawnSync('unshare', words, options).stdout, /^The disk is too full/);
   }),
 );
 
