@@ -3,7 +3,7 @@ import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { type Execution, isUnderWay } from '../../../core/state/execution.ts';
 import { processIn } from '../../../core/state/gpu.ts';
-import { gpuTypeText } from '../../../core/state/gpu-types.ts';
+import { gpuTypeText, isOfGpuType } from '../../../core/state/gpu-types.ts';
 import { devicesOf } from '../../../core/state/host.ts';
 import type { Session } from '../../../core/state/session.ts';
 import type { State } from '../../../core/state/state.ts';
@@ -306,8 +306,18 @@ export class WaitNotices {
       if (isTied && isOwnGpuBusy(state, session!))
         return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);
       const kind = execution.gpuType && ` ${gpuTypeText(execution.gpuType)}`;
+      const trouble = replicaTrouble(kernel);
       if (kind !== '' && session!.migrations.length > 0)
-        return { lead: '', why: `the kernel is moving to a host with a GPU${kind}.` };
+        return {
+          lead: '',
+          why: `the kernel is moving to a host with a GPU${kind}.`,
+          hint: trouble,
+        };
+      if (kind !== '' && !state.up.some((id) => isOfGpuType(state, state.hosts[id]!, execution)))
+        return because(
+          `no host that is in service has a GPU${kind}.`,
+          kernel.isJob ? undefined : 'To use another GPU, interrupt the cell and run %gpus any.',
+        );
       let position = 1;
       for (const other of state.queue.inOrder()) {
         if (other === execution) break;
@@ -316,15 +326,27 @@ export class WaitNotices {
       return {
         lead: 'waiting ',
         why: `for ${gpusText(execution.need.gpuMillis / 1000)}${kind}, number ${position} in line.`,
-        hint: pin,
+        hint: pin ?? trouble,
       };
     }
     if (execution?.state === 'container-wait')
-      return { lead: '', why: 'a replica of this kernel is moving to a host with free GPUs.' };
+      return {
+        lead: '',
+        why: 'a replica of this kernel is moving to a host with free GPUs.',
+        hint: replicaTrouble(kernel),
+      };
     if (execution?.state === 'kernel-wait')
       return { lead: 'waiting ', why: 'for the kernel to start.' };
     return { lead: 'waiting ', why: 'for the kernel.' };
   }
+}
+
+/** Why one of the kernel's replicas keeps failing to get ready, so that its GPUs are of no use. */
+function replicaTrouble({ members }: LiveKernel): string | undefined {
+  for (const { host, position } of members.values())
+    if (position?.startFailure !== undefined)
+      return `It cannot run on ${host}: ${position.loading ?? position.startFailure}`;
+  return undefined;
 }
 
 /** Whether a cell really runs on the GPUs of the kernel's process. They may also be out of use. */

@@ -141,6 +141,34 @@ test("hostTypes cannot make an H100 of a T4, but the operator's own labels hold"
   assert.is(place(), 'h2/0');
 });
 
+test('a cell is told that the only host of its type is out of service', async () => {
+  start({ config: { replicas: 1 } });
+  const { client, run } = await notebook();
+  await run('%gpus H100');
+  const { drains, hosts } = kit.controlPlane;
+  drains.begin(hosts.get('h4')!);
+  await pause(5_000);
+  const cell = client.run(`${USES_GPU}print 1`, { cellId: 'a' });
+  const notice = JSON.stringify(await client.reply(cell, 'display_data'));
+  assert.match(notice, /no host that is in service has a GPU of type H100.*%gpus any/s);
+  drains.end(hosts.get('h4')!);
+  assert.is((await client.reply(cell))['status'], 'ok');
+});
+
+test('a cell is told why the replica on the only host of its type does not get ready', async () => {
+  start({ config: { replicas: 1 } });
+  const { client, run } = await notebook();
+  await run(`%%gpus t4\n${USES_GPU}print 1`);
+  await run('%gpus H100');
+  kit.agents.startMs = 60_000;
+  kit.agents.startFailure = 'no space left';
+  const cell = client.run(`${USES_GPU}print 1`, { cellId: 'a' });
+  await pause(10_000);
+  const notices = ['display_data', 'update_display_data'].map((type) => client.of(cell, type));
+  const text = JSON.stringify(notices);
+  assert.match(text, 'It cannot run on h4: no space left', text);
+});
+
 test('only whole parts of a name match', () => {
   const gpuModels = ['NVIDIA L40S', 'NVIDIA A100-SXM4-80GB', 'NVIDIA GeForce RTX 4090'];
   const expected = { L4: 0, A10: 0, l40s: 1, 'A100 SXM4': 2, rtx4090: 4, nvidia: 7, '-': 0 };
