@@ -25,6 +25,8 @@ const TORCH_USERS = 3;
 const GPUS = 4;
 /** A user's model of 4 GB, with the contexts of the kernel, a script and two jobs. */
 const MAX_USER_MB = 6_500;
+/** Running neighbours can make a cell fail for memory this often. Its next run has a whole GPU. */
+const MAX_SHARED_FAILURES = 2;
 const CELL_MS = 600_000;
 /** A condition counts as a fault once it has lasted this long. Parking takes a few seconds. */
 const GRACE_MS = 20_000;
@@ -53,11 +55,11 @@ async function open(system: System, name: string): Promise<NotebookClient> {
 async function work(client: NotebookClient, user: number, until: number): Promise<void> {
   const random = seedrandom(String(user));
   const kinds = Object.entries({ ...WORK, ...(user < TORCH_USERS && TORCH_WORK) });
-  const run = async (kind: string, code: string, isRepeated = false): Promise<string> => {
+  const run = async (kind: string, code: string, failures = 0): Promise<string> => {
     const { text, reply } = await client.run(code, { limitMs: CELL_MS });
-    if (text.includes('on a GPU that it shared') && !isRepeated) {
+    if (text.includes('on a GPU that it shared') && failures < MAX_SHARED_FAILURES) {
       count(`cells that ran out of shared memory: ${kind}`);
-      return run(kind, code, true);
+      return run(kind, code, failures + 1);
     }
     if (reply['status'] !== 'ok' || text.includes('process was replaced'))
       throw new Error(`${kind}: ${reply['ename']} ${reply['evalue']}\n${text}`);
