@@ -110,6 +110,7 @@ function Slider({ times }: Chart) {
 const WHOLE = { maximumFractionDigits: 0 };
 
 function hours(value: number): string {
+  if (value > 0 && value < 0.01) return 'under 0.01 GPU-hours';
   const digits = Math.abs(value) < 10 ? { maximumSignificantDigits: 2 } : WHOLE;
   return `${value.toLocaleString([], digits)} GPU-hours`;
 }
