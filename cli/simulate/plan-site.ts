@@ -198,7 +198,8 @@ function assumptionsOf(
     `Models take ${modelSizeText(trace, config, site)}. Storage reads ${config.storeReadMbPerS} MB/s and writes ${config.storeWriteMbPerS} MB/s. The times to free a GPU are estimates.`,
     `Where cells share a GPU, it has ${config.gpuSizeMb / 1000} GB (--gpu-gb), and the time by which they slow each other counts as waiting.`,
     `Where idle notebooks are stopped, that happens after ${formatDuration(config.reclaimAfterMs)}. The time to compute lost variables again is not counted.`,
-    'Further users work like the recorded ones, on the same days and up to two hours earlier or later. They may add two hours a week to the wait of the worst-off user.',
+    'Further users work like the recorded ones, on the same days and up to two hours earlier or later (less, if the record is shorter than a day). They may add two hours a week to the wait of the worst-off user.',
+    "Out-of-memory errors are limited only by a target such as --target 'oom_errors<1'.",
   ];
 }
 

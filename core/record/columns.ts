@@ -327,7 +327,10 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
       'slowed_hours',
       'run time that neighbours on shared GPUs added to completed cells; not part of busy_gpu_hours',
     ),
-    integer('oom_errors', 'runs that failed for lack of memory on a shared GPU'),
+    integer(
+      'oom_errors',
+      'runs that failed for lack of memory on a shared GPU, without simulated oversized batches',
+    ),
     integer('gpu_moves', 'idle processes restarted to leave the GPU of a long cell'),
   ].map((column) => ({ ...column, isNew: true as const })),
 ];

@@ -59,6 +59,8 @@ export class Recorder implements Observer {
   readonly horizonMs: number;
   /** the cluster's totals at `horizonMs`; undefined until then */
   atHorizon: Totals | undefined;
+  /** by execution id, how long each unfinished cell had been suspended when the trace ended */
+  private readonly suspendedAtTraceEnd = new Map<number, number>();
   /** the cluster's totals at the time when the last session closed; undefined until then */
   atDone: Totals | undefined;
   /** earliest submission time among the answered cells; Infinity until a cell is answered */
@@ -135,8 +137,25 @@ export class Recorder implements Observer {
 
   before(at: number): void {
     if (at > this.horizonMs) this.atHorizon ??= this.totalsAt(this.horizonMs);
-    if (at > this.traceEndMs) this.atTraceEnd ??= this.totalsAt(this.traceEndMs);
+    if (at > this.traceEndMs && this.atTraceEnd === undefined) this.noteTraceEnd();
     this.targets.timeline?.before(at, this.state);
+  }
+
+  private noteTraceEnd(): void {
+    const at = this.traceEndMs;
+    this.atTraceEnd = this.totalsAt(at);
+    for (const execution of this.state!.executions.slots) {
+      if (execution.state === 'done') continue;
+      const { id, steps, step, stepSince } = execution;
+      const queuedMs = step === STEP.suspended ? at - stepSince : 0;
+      const ongoingMs = isUnderWay(execution) ? stoodStillMs(execution, at) : queuedMs;
+      this.suspendedAtTraceEnd.set(id, steps[STEP.suspended]! + ongoingMs);
+    }
+  }
+
+  /** How long a cell that was unfinished at the end of the trace has been suspended since. */
+  private lateSuspensionMs({ id, steps }: Readonly<Execution>): number {
+    return Math.max(0, steps[STEP.suspended]! - (this.suspendedAtTraceEnd.get(id) ?? Infinity));
   }
 
   after(event: Event, effects: readonly Effect[]): void {
@@ -178,7 +197,7 @@ export class Recorder implements Observer {
       this.suspendedSum[execution.session]! += execution.steps[STEP.suspended]!;
       const ranMs = execution.steps[STEP.run]!;
       const gpuMs = ranMs * this.gpuMillisOf(execution);
-      this.addBusy(gpuMs, gpuMs * execution.rate, at, ranMs);
+      this.addBusy(gpuMs, gpuMs * execution.rate, at - this.lateSuspensionMs(execution), ranMs);
       this.busyGpuMsOf[execution.session]! += gpuMs;
       this.writeCell(execution, 'unfinished');
     }
@@ -237,7 +256,8 @@ export class Recorder implements Observer {
       const { steps } = execution;
       const busy = (steps[STEP.run]! - execution.slowedMs) * gpuMillis;
       const after = steps[STEP.device_unload]! + steps[STEP.state_commit]! + steps[STEP.reply]!;
-      this.addBusy(busy, durationMs * gpuMillis, at - after, steps[STEP.run]!);
+      const endedAt = at - after - this.lateSuspensionMs(execution);
+      this.addBusy(busy, durationMs * gpuMillis, endedAt, steps[STEP.run]!);
       this.busyGpuMsOf[session]! += busy;
       this.slowedSum[session]! += execution.slowedMs;
       this.replyWaitSum[session]! += after;

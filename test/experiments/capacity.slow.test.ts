@@ -6,7 +6,8 @@ import { isMet, parseTarget, shownValue } from '../../experiments/capacity/targe
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { planUsers } from '../../experiments/capacity/users.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { population, sessionsByUser } from '../../traces/native/population.ts';
+import { TraceBuilder } from '../../traces/native/build.ts';
+import { population, sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { greedy, HOUR_MS, traceOf } from '../sim/fair-share-kit.ts';
 
@@ -78,6 +79,15 @@ test('a target that no number of hosts meets is told as such', async () => {
   const refused = await planHosts({ ...options, most: 1 }).catch((error) => error);
   assert.instance(refused, NbosError);
   assert.match(refused.message, /have 3 replicas, and need as many hosts/);
+});
+
+test('users who are added to a short record work when the recorded ones did', () => {
+  const builder = new TraceBuilder();
+  const session = builder.addSession({ id: 'ann', startMs: 0, endMs: 2 * HOUR_MS });
+  const shape = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
+  builder.addCell({ session, submitMs: HOUR_MS, durationMs: 1_000, shape });
+  const { cells } = withMoreUsers(builder.build({ name: 'a lesson', source: 'a test' }), 20, 1);
+  assert.is(cells.submitMs.filter((ms) => Math.abs(ms - HOUR_MS) <= HOUR_MS / 6).length, 21);
 });
 
 test('a population has whole copies of users, shifted in time, and contains a smaller one', () => {

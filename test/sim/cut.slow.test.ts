@@ -6,6 +6,7 @@ import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';
+import { TraceBuilder } from '../../traces/native/build.ts';
 import { readReport } from '../../traces/runs/run-folder.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 
@@ -56,5 +57,20 @@ test('a cut after everything has ended changes nothing', () =>
     assert.is(summary['unfinished'], 0, policy);
     assert.ok(Number(summary['done_ms']) < 1e12, policy);
   }));
+
+test("work before the trace's end counts there, although its cell is suspended later", async () => {
+  const builder = new TraceBuilder();
+  const shape = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
+  for (const id of ['ann', 'bob', 'cid']) {
+    const session = builder.addSession({ id, startMs: 0, endMs: 3_600_000 });
+    builder.addCell({ session, submitMs: 0, durationMs: 3_600_000, shape });
+  }
+  const rivals = builder.build({ name: 'three trainings', source: 'a test' });
+  const policy = POLICIES['fair']!;
+  const config = configFor(policy, { hosts: 1, gpusPerHost: 1, replicas: 1, fixed: true });
+  const { summary } = await simulate({ trace: rivals, policy, config });
+  const hours = Number(summary['trace_end_busy_gpu_hours']);
+  assert.ok(hours > 0.9 && hours <= 1, `one GPU worked for ${hours} of the first hour`);
+});
 
 test.run();

@@ -41,7 +41,7 @@ test('the native format needs only ids, times and GPUs', async () => {
 });
 
 test("values may have nvidia-smi's units, and blank ones are counted in a note", async () => {
-  const values = ['20000 MiB, 51 %', '1.5GB,7%', '2Gi,', '[N/A], [Not Supported]'];
+  const values = ['20000 MiB, 51 %', '1.5GB,"7,00%"', '2Gi,', '[N/A], [Not Supported]'];
   const rows = values.map((each, at) => `a,${at},9, ${each}\n`).join('');
   const file = put(
     join(folder, 'smi.csv'),

@@ -41,7 +41,8 @@ export function population(trace: Trace, count: number, seed: number): Trace {
 
 /**
  * The trace with `count` further users, who copy the recorded ones in turn. A copy works up to two
- * hours earlier or later, which keeps the daily and weekly peaks.
+ * hours earlier or later, which keeps the daily and weekly peaks. In a trace shorter than a day the
+ * shift shrinks in proportion, so that the copies join a class's one lesson.
  */
 export function withMoreUsers(trace: Trace, count: number, seed: number): Trace {
   if (count === 0) return trace;
@@ -50,8 +51,9 @@ export function withMoreUsers(trace: Trace, count: number, seed: number): Trace 
   const first = Math.floor(uniform() * users.length);
   const copy = new TraceCopy(trace, new TraceBuilder());
   for (let s = 0; s < trace.sessions.count; s++) copy.session(s, {});
+  const mostShiftMs = MOST_SHIFT_MS * Math.min(1, trace.endMs / DAY_MS);
   for (let user = 0; user < count; user++) {
-    const shiftMs = Math.round((2 * uniform() - 1) * MOST_SHIFT_MS) % trace.endMs;
+    const shiftMs = Math.round((2 * uniform() - 1) * mostShiftMs);
     const laterMs = shiftMs < 0 ? shiftMs + trace.endMs : shiftMs;
     for (const s of users[(first + user) % users.length]!)
       for (const byMs of [laterMs, laterMs - trace.endMs])

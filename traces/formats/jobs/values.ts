@@ -93,7 +93,8 @@ export class AmountColumns {
    */
   #withSuffix(text: string): number {
     if (this.#field === 'gpu_load')
-      return text.endsWith('%') ? quantityOf(text.slice(0, -1)) : Number.NaN;
+      // A percentage has no thousands, so its comma is a decimal one.
+      return text.endsWith('%') ? quantityOf(text.slice(0, -1).replace(',', '.')) : Number.NaN;
     if (this.#field === 'memory' || this.#field === 'gpu_memory') {
       const match = /^([\d.e]+)\s*(?:([kKMGTP]i?)B?|B)$/.exec(text);
       return match === null ? Number.NaN : quantityOf(match[1]! + (match[2] ?? '')) / 1e6;
