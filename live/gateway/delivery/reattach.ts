@@ -103,7 +103,7 @@ function fetchNote(kernel: LiveKernel, missed: readonly Cell[], session: string)
   const id = kernel.id.slice(0, 8);
   if (told.some((cell) => cell === kernel.running))
     lines.push(
-      `This cell waits for the running one. Interrupt stops that, and nbos logs ${id} shows its output.`,
+      `This cell waits for the running one, which Interrupt ends.\nnbos logs ${id} shows its output.`,
     );
   return [
     'this page may lack the outputs of cells that ran while you were away:',
@@ -116,6 +116,8 @@ function fetchNote(kernel: LiveKernel, missed: readonly Cell[], session: string)
 function outcome(cell: Cell): string {
   const { decision, attempt } = cell;
   if (decision === undefined) return isUnstarted(cell) ? 'queued' : 'running';
-  if (decision.type === 'end') return isFailure(decision.reply.content) ? 'failed' : 'finished';
-  return attempt > 0 ? 'lost' : 'not run';
+  if (decision.type !== 'end') return attempt > 0 ? 'lost' : 'not run';
+  const { content } = decision.reply;
+  if (!isFailure(content)) return 'finished';
+  return JSON.parse(content).ename === 'KeyboardInterrupt' ? 'interrupted' : 'failed';
 }

@@ -46,6 +46,7 @@ export function hostStatus(
       }),
     note: [
       rental && rentalNote(controlPlane, rental),
+      rental && state === 'up' && stayingNote(controlPlane, host),
       showsErrors && rental?.failure,
       (rental === undefined || rental.state === 'running' || number !== -1) &&
         noteOf(controlPlane, host, state, replicas),
@@ -70,6 +71,19 @@ function rentalNote({ provisioning, hosts }: ControlPlane, { host, state, since 
     : provisioning.dependentsOf(host).map((id) => id.slice(0, 8));
   if (kernels.length === 0) return rented;
   return `${rented}, and kept for the kernels ${kernels.join(', ')}; nbos hosts revoke ${host} gives it up`;
+}
+
+/** Names the idle kernels that keep a rented machine, because they are not moved by choice. */
+function stayingNote({ loop, table }: ControlPlane, { id, number }: LiveHost): string {
+  const { hosts, sessions } = loop.core.state;
+  if (hosts[number]!.running > 0) return '';
+  const staying = [...table].filter((kernel) => {
+    const isHere = !kernel.isAsleep && kernel.members.get(kernel.executor)?.host === id;
+    return isHere && sessions[kernel.session]?.stays !== undefined;
+  });
+  if (staying.length === 0) return '';
+  const ids = staying.map((kernel) => kernel.id.slice(0, 8)).join(', ');
+  return `stays until the kernels ${ids} hibernate, or nbos hosts drain ${id}`;
 }
 
 /** The status fields about running, excluded and reserved GPUs. */

@@ -80,7 +80,7 @@ check('a training outlives its window, and the next window can interrupt it', as
   await first.close();
   const second = await open(path);
   const cell = await second.submit("print('loss', loss, os.getcwd())");
-  await system.until('a note', async () => /running: \[2\].*Interrupt stops/s.test(cell.text));
+  await system.until('a note', async () => /running: \[2\].*Interrupt ends/s.test(cell.text));
   assert.match((await system.nbos(['logs', 'closed.ipynb'])).stdout, 'epoch 1');
   await second.interrupt();
   assert.match(await second.done(cell), `loss 7 ${folder}`);

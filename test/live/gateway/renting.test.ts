@@ -119,6 +119,17 @@ for (const state of ['idle', 'hibernated', 'drained'])
     assert.equal([...group.log.units.keys()].sort(), ['model', 'score']);
   });
 
+test('a kernel with an untested library keeps its machine until it hibernates', async () => {
+  const { id, kernel } = await spillOver();
+  await pause(20);
+  const report = { ...kernel.report, hasUntested: true, savedMs: 0 } as const;
+  kit.controlPlane.notice('h4', { ...report, t: 'kernel-state', kernel: id }, []);
+  await pause(10_000);
+  assert.match(noteOf('h4'), `stays until the kernels ${id.slice(0, 8)} hibernate`);
+  await kit.controlPlane.lifecycle.hibernate(kernel, false);
+  await allReleased();
+});
+
 test('a standby leaves its rented machine while the kernel trains on an own server', async () => {
   const { id, client, kernel } = await spillOver();
   const { drains, hosts } = kit.controlPlane;
