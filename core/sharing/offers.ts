@@ -117,7 +117,7 @@ function outlasting(
   return { needMb: claim.needMb, spareMb: claim.spareMb, forMs: claim.forMs + savingMs };
 }
 
-/** A placeholder offer, without a handover plan, for a GPU that is barred until `readyAt`. */
+/** Offers a cell a GPU that it may not use before `readyAt`, so no evictions are planned yet. */
 export function laterOffer(candidate: Candidate, readyAt: number): Offer {
   const claim = { needMb: 0, spareMb: 0 };
   return { candidate, claim, steps: [], isOverflow: false, endsOthers: true, readyAt };

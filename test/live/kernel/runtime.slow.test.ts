@@ -122,6 +122,7 @@ kernelTest('a variable stays deleted when records that say so are lost', async (
   assert.is((await kernel.run('del x; y = bytearray(2 ** 20)')).delta, null);
   assert.is((await kernel.run('pass')).delta, null);
   rmSync(kernel.options.blobs);
+  mkdirSync(kernel.options.blobs);
   const { units, dropped } = (await kernel.runtime.collect())!;
   assert.ok(units.some(({ names }) => names.includes('y')));
   assert.ok(dropped.includes(id));
