@@ -13,8 +13,10 @@ import { FakeGpus, GPUS, GpuProcess, GROWTH_MB, PROCESS_MB } from './fake-gpus.t
 import { type Host, startOf, submitOf, World } from './world.ts';
 
 const SEEDS = seedCount(120);
-/** A slow poll still shows a background job that has ended, and whose GPU was given away. */
-const REGRESSIONS = [2039];
+const REGRESSIONS = Object.values({
+  'a slow poll still shows a background job that has ended, and whose GPU was given away': 2039,
+  'a process crashes in its first cell on a shared GPU, which is then leased whole': 1_200_072,
+});
 const KERNELS = ['a', 'b', 'c', 'd'];
 const CELLS = 8;
 const WORDS = ['', 'cuda', 'cuda', 'cuda', 'cuda', 'script', 'job', 'cuda;managed', 'cuda;assert'];

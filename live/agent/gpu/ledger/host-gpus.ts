@@ -249,9 +249,10 @@ export class HostGpus {
    */
   possiblyUsedBy(kernel: string): number[] {
     const latest = this.#had.get(kernel)?.latest ?? [];
-    return [...latest, ...(this.#processes.get(kernel)?.cards ?? [])].filter((id) =>
+    const unshared = [...latest, ...(this.#processes.get(kernel)?.cards ?? [])].filter((id) =>
       [...this.leasing(id), ...this.residentsOn(id)].every((each) => each === kernel),
     );
+    return [...this.leasedTo(kernel), ...unshared];
   }
 
   leasedTo(kernel: string): readonly number[] {
