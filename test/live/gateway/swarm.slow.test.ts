@@ -51,6 +51,7 @@ const DISK_REGRESSIONS = Object.values({
 const NEW_SITE_REGRESSIONS = Object.values({
   'two cells are suspended and resumed without end': [1_200_023],
   'a cell starts and asks for a GPU while its host is cut off': [1_200_121],
+  'a START without GPUs wins after the cell was found to need one': [1_200_491, 1_200_579],
 }).flat();
 const FAILURES_SHOWN = 20;
 

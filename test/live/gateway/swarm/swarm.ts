@@ -605,7 +605,12 @@ export class Swarm {
   /** With `isReboot` the hosts lose power too, and all come back with their disks, in any order. */
   async #replaceGateway(isReboot = false): Promise<void> {
     // The next gateway would not know of a kernel whose hosts are all away.
-    if (isReboot || this.#isSingle || this.#down.size > 1) this.#heal();
+    const isAway = ({ kernel }: Notebook): boolean => {
+      const members = this.agents.logsOf(kernel).flatMap((log) => [...log.members.values()]);
+      return members.length > 0 && members.every(({ host }) => this.#down.has(host));
+    };
+    if (isReboot || this.#isSingle || this.#down.size > 1 || this.#notebooks.some(isAway))
+      this.#heal();
     const before = this.#controlPlane;
     // Before a host has its log, a kernel ends with its gateway.
     const isNowhere = ({ kernel }: Notebook): boolean => {
