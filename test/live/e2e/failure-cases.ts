@@ -2,6 +2,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { AGENT_LIMITS } from '../../../live/agent/limits.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { parseObject } from '../../../live/jupyter/fields.ts';
@@ -59,16 +60,21 @@ async function executorOf(kernel: string) {
   return found;
 }
 
-function allReady(kernel: string, limitMs = 60_000) {
-  return system.until(
-    'three replicas run',
-    async () => {
-      const { replicas, pinKinds } = await system.kernel(kernel);
-      if (pinKinds?.includes('lag')) return false;
-      return replicas.length === 3 && replicas.every((replica) => replica.process === 'ready');
-    },
-    limitMs,
-  );
+/** After a slow save, as on a busy machine, a short cell is saved only after `saveIdleMs`. */
+function allReady(kernel: string, limitMs = 60_000 + AGENT_LIMITS.saveIdleMs) {
+  return system
+    .until(
+      'three replicas run',
+      async () => {
+        const { replicas, pinKinds } = await system.kernel(kernel);
+        if (pinKinds?.includes('lag')) return false;
+        return replicas.length === 3 && replicas.every((replica) => replica.process === 'ready');
+      },
+      limitMs,
+    )
+    .catch(async ({ message }: Error) => {
+      throw new Error(`${JSON.stringify(await system.kernel(kernel))}\n${message}`);
+    });
 }
 
 const LONG =
