@@ -1,4 +1,12 @@
-import { existsSync, mkdirSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import seedrandom from 'seedrandom';
 
@@ -79,10 +87,11 @@ function write(folder: string, name: string, text: string): void {
   const path = join(folder, name);
   mkdirSync(dirname(path), { recursive: true });
   const before = existsSync(path) ? statSync(path).mtimeMs / 1000 : undefined;
-  rmSync(path, { force: true });
-  writeFileSync(path, text);
+  writeFileSync(`${path}.new`, text);
   // Python takes its compiled copy of a module for current while the time and size are the same.
-  if (before !== undefined) utimesSync(path, before + 2, before + 2);
+  if (before !== undefined) utimesSync(`${path}.new`, before + 2, before + 2);
+  // A save that finds a module's file missing keeps the old code, so the seed would not repeat.
+  renameSync(`${path}.new`, path);
 }
 
 /** Without a version, removes the package. */

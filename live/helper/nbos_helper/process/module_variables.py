@@ -22,7 +22,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..library_tables import LIBRARIES, namespace_of
-from ..naming import is_users_module, module_names, modules_stamp, place_in_library, type_name
+from ..naming import (
+    is_made_by_hand, is_users_module, module_names, modules_stamp, place_in_library, type_name,
+)
 from ..pickling.caches import is_data, results_of
 from ..pickling.refused import refusal_of
 from .ambient import START
@@ -171,7 +173,7 @@ def is_saved_with_module(text: str) -> bool:
     run the user's properties and functions, and so change what later cells compute.
     """
     name, cls, found = module_of(text), '', ATTRIBUTES.search(text)
-    if found is None or not IMPORTED:
+    if found is None:
         return False
     value: Any = sys.modules.get(name)
     for key in found[1].split('.'):
@@ -183,6 +185,13 @@ def is_saved_with_module(text: str) -> bool:
             name, cls = module_names(value).get('__name__', ''), ''
         elif issubclass(type(value), type):
             name, cls = type_name(value, '__module__'), key
+        elif is_made_by_hand(sys.modules.get(name)):
+            # No import finds this module, so it is saved whole, with its functions and data.
+            if type(value) in (staticmethod, classmethod):
+                value = value.__func__
+            if type(value) is types.FunctionType:
+                return value.__module__ == name
+            return type_name(type(value), '__module__') == name or is_always_saved(value)
         elif name not in IMPORTED or issubclass(type(value), enum.Enum):
             return False
         elif is_code(value):
