@@ -8,6 +8,8 @@ import { Machine, TorchProcess } from './machine.ts';
 import { type Kernel, Site } from './site.ts';
 
 const SEEDS = seedCount(300);
+/** Beside a short cell, a newcomer takes the memory that is promised to a returning notebook. */
+const REGRESSIONS = [237_724_834];
 /** The third run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 3;
 
@@ -74,7 +76,7 @@ async function liveHere(day: Day): Promise<string[]> {
 test('a day that fits as plain processes is left alone, and in any other everybody finishes', async () => {
   const failures: string[] = [];
   const reached = new Map<string, number>();
-  for (const seed of seedsWith(SEEDS, [])) {
+  for (const seed of seedsWith(SEEDS, REGRESSIONS)) {
     const day = randomDay(seed);
     try {
       const fits = await inVirtualTime(() => fitsPlainly(day));

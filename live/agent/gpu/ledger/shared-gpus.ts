@@ -88,9 +88,10 @@ export class SharedGpus {
   }
 
   /**
-   * The most that the kernel's libraries may allocate beside the cells that began before it, and
-   * beside what any cell was promised and has yet to take. A short cell that has its memory sets no
-   * limit, so that an allocation can fail and wait for that cell.
+   * The most that the kernel's libraries may allocate beside the cells that began before it. A short
+   * cell sets no limit, so that an allocation can fail and wait for that cell. While a cell has yet
+   * to take promised memory, everybody who cannot give way counts: an allocation would not fail
+   * then, but take the promised memory.
    */
   limitMb(kernel: string): number | undefined {
     const own = this.leaseOf(kernel);
@@ -98,22 +99,24 @@ export class SharedGpus {
     const { leases } = this.#gpus;
     const gpu = own.devices[0]!;
     const now = performance.now();
-    const isProtected = ({ kernel: other, claim, at }: Lease, index: number): boolean => {
-      const isEarlier = index < leases.indexOf(own);
-      if (claim === undefined || (isEarlier && now - at >= SHORT_CELL_MS)) return true;
-      return promisedMb(claim, now - at) > this.#meter.heldMb(other, gpu);
-    };
-    const kernels = leases
-      .filter(
-        (each, index) => each !== own && each.devices.includes(gpu) && isProtected(each, index),
-      )
-      .map((each) => each.kernel);
-    if (kernels.length === 0) return undefined;
+    const others = leases.filter((each) => each !== own && each.devices.includes(gpu));
+    if (others.length === 0) return undefined;
     const { gpus, processes: all } = this.#gpus.certainView(kernel, gpu);
+    const hasOpenPromise = others.some(
+      ({ kernel: other, claim, at }) =>
+        claim !== undefined &&
+        all.some((each) => each.kernel === other) &&
+        promisedMb(claim, now - at) > this.#meter.heldMb(other, gpu),
+    );
+    const isProtected = (lease: Lease): boolean =>
+      hasOpenPromise ||
+      lease.claim === undefined ||
+      (leases.indexOf(lease) < leases.indexOf(own) && now - lease.at >= SHORT_CELL_MS);
+    const kernels = others.filter(isProtected).map((each) => each.kernel);
     const processes = all.filter((each) => kernels.includes(each.kernel));
     if (processes.length === 0) return undefined;
     const leftMb = Math.max(
-      roomMb({ gpus, processes }, gpu),
+      roomMb({ gpus, processes }, gpu) - (hasOpenPromise ? Math.ceil(this.stuckMb(kernel)) : 0),
       own.claim!.needMb,
       this.#meter.heldMb(kernel, gpu),
     );
