@@ -22,6 +22,9 @@ const UPSETS: ReadonlySet<EventKind> = new Set([
 ]);
 
 interface Suspension {
+  readonly victim: number;
+  /** False while the victim may yet end by itself, so that nobody is suspended. */
+  isParked: boolean;
   readonly claimant: Execution;
   /** The claimant's id and the start of its wait. The scheduler reuses its records. */
   readonly id: number;
@@ -63,6 +66,10 @@ export class SuspensionsServe {
   after(state: State, event: Event, effects: readonly Effect[]): void {
     this.#wasUpset ||=
       UPSETS.has(event.kind) || (event.kind === 'timer' && event.timer === 'policy');
+    if (event.kind === 'execution-parked')
+      for (const each of this.#open) each.isParked ||= each.victim === event.execution;
+    if (event.kind === 'execution-released')
+      this.#open = this.#open.filter((each) => each.isParked || each.victim !== event.execution);
     if (state.inBatch) return;
     const started = effects.flatMap((each) => (isStart(each) ? each.session : []));
     this.#open = this.#open.filter(
@@ -94,6 +101,8 @@ export class SuspensionsServe {
     );
     const sizesMb = new Map(host.processes.map((each) => [each.container, each.keptMb]));
     this.#open.push({
+      victim: victim.slot,
+      isParked: false,
       sizesMb,
       claimant,
       id,
