@@ -6,7 +6,7 @@ import type { GpuMemory, MemoryClaim } from '../state/gpu.ts';
 const MARGIN_SHARE = 0.05;
 /** With less free memory than this, a process cannot start CUDA and do anything with it. */
 const MIN_CONTEXT_MB = 256;
-/** The room for a usual CUDA context. A failure to create one cannot ask for room. */
+/** The room for a usual CUDA context. Only PyTorch asks for room before it creates one. */
 export const CONTEXT_ROOM_MB = 512;
 /** A failed allocation waits for neighbours' cells until they have run for this long. */
 export const SHORT_CELL_MS = 10_000;

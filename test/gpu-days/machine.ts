@@ -103,6 +103,7 @@ export class TorchProcess {
 
   /** @throws OutOfMemory */
   async run(gpu: number, steps: readonly MemoryStep[]): Promise<void> {
+    if (this.gpu === -1) await this.#hooks.makeRoom?.(0);
     if (this.gpu === -1 && this.#machine.freeOn(gpu) < CONTEXT_MB) this.#refuse(CONTEXT_MB);
     this.gpu = gpu;
     for (const step of steps) {

@@ -8,8 +8,10 @@ import { Machine, TorchProcess } from './machine.ts';
 import { type Kernel, Site } from './site.ts';
 
 const SEEDS = seedCount(300);
-/** Beside a short cell, a newcomer takes the memory that is promised to a returning notebook. */
-const REGRESSIONS = [237_724_834];
+const REGRESSIONS = Object.values({
+  'beside a short cell, a newcomer takes what a returning notebook was promised': 237_724_834,
+  'a neighbour takes the room for a CUDA context after the cell has begun': 5_000_824,
+});
 /** The third run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 3;
 

@@ -51,6 +51,24 @@ onPretend(test, 'a script starts CUDA on a GPU that an idle neighbour has filled
   await lab.untilState(bob, 'parked');
 });
 
+onPretend(test, 'so does a cell that began before the neighbour filled it', async () => {
+  // This notebook shows the host the size of a CUDA context.
+  await lab.notebook(10);
+  const ann = await lab.notebook();
+  const cell = lab.start(
+    ann,
+    `${TORCH}; import os, time
+print('reading data', flush=True)
+while not os.path.exists('filled'): time.sleep(0.05)
+os.remove('filled'); mb(10)`,
+  );
+  await lab.untilShown(cell, /reading data/);
+  const bob = await lab.notebook(7_250);
+  await bob.printed("%%gpus 0\nopen('filled', 'w').close()");
+  const reply = await cell.done;
+  assert.is(reply['status'], 'ok', String(reply['evalue']));
+});
+
 test.run();
 
 const two = suite('a second GPU');

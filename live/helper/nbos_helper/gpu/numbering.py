@@ -66,6 +66,7 @@ def put(environment: os._Environ, value: str, *keys: str) -> None:
 
 def wrap_allocations() -> None:
     """Loads ask_for_room.c, whose cudaMalloc all libraries get that are loaded afterwards."""
+    sys.meta_path.insert(0, CONTEXT_REQUEST)
     try:
         __import__('_ctypes').dlopen(os.environ[ROOM] + '.so', os.RTLD_GLOBAL)
     except (KeyError, ImportError, AttributeError, OSError):
@@ -74,9 +75,9 @@ def wrap_allocations() -> None:
 
 
 class ContextRequest:
-    """Asks for room just before a child's PyTorch creates its CUDA context, which is no cudaMalloc.
+    """Asks for room just before PyTorch creates its CUDA context, which is no cudaMalloc.
 
-    A kernel's own context is part of its cell's claim.
+    A cell books a context at its start, but a neighbour's allocation may take that memory.
     """
 
     is_queued = False
@@ -95,11 +96,13 @@ class ContextRequest:
             return
 
 
+CONTEXT_REQUEST = ContextRequest()
+
+
 def start_child() -> None:
     """Also maps a value that the child was started with, as in `CUDA_VISIBLE_DEVICES=0 python`."""
     if ROOM in os.environ:
         wrap_allocations()
-        sys.meta_path.insert(0, ContextRequest())
     os.environ.__class__ = LeasedEnvironment
     if VISIBLE in os.environ:
         os.environ[VISIBLE] = os.environ[VISIBLE]
