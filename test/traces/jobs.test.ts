@@ -259,6 +259,17 @@ test('the check of an unknown table proposes the flag that reads it', async () =
   assert.is(findings[0]!.hint, `If each row is a job, add: --columns ${LAB_COLUMNS}`);
 });
 
+test('the proposal includes measured GPU memory and load, but not the size of the GPU', async () => {
+  const path = file(
+    'submitted,runtime_s,gpu_memory_total_gb,peak_gpu_mem_gb,gpu_util\n2024-05-01 09:00:00,60,24,5,40\n',
+  );
+  const columns =
+    'submit=submitted,duration=runtime_s,gpu_memory=peak_gpu_mem_gb,gpu_load=gpu_util';
+  const { findings } = await checkTrace(path);
+  assert.is(findings[0]!.hint, `If each row is a job, add: --columns ${columns}`);
+  assert.is((await loadTrace(path, { columns })).trace.cells.utilizationPct[0], 40);
+});
+
 test('jobs that still run are told of, and times that may mean two things are refused', async () => {
   const rows = 'JobID|User|Submit|Start|End|Elapsed|AllocTRES\n';
   const job = '1|ann|2024-01-01T09:00:00|2024-01-01T09:01:00|Unknown|02:00:00|gres/gpu=2\n';

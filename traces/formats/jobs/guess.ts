@@ -22,6 +22,8 @@ const USUAL_NAMES: readonly (readonly [Field, RegExp])[] = [
   ['user', /^(group|team|project|organization|namespace|vc|cluster|tenant|queue)/],
   ['id', /^(jobid|id|jobname|job|taskid|name|uuid|runid|pod)$/],
   ['id', /(jobid|jobname|taskid)/],
+  ['gpu_memory', /^(peak|max)?(gpumem|gpumemory|vram)(peak|max|used)?([mg]i?b|bytes)$/],
+  ['gpu_load', /^(avg|mean)?gpu(util|utili[sz]ation|load)(avg|mean)?(pct|percent)?$/],
   ['submit', /^(timestamp|time|date|datetime|ts)$/],
 ];
 
@@ -78,7 +80,8 @@ export function proposeColumns(header: Header, text: string): string {
   const rows = lines
     .filter((line) => line.trim() !== '')
     .map((line) => splitLine(line, header.separator));
-  const { submit, start, duration, end, gpus, user, id } = guessColumns(header, rows);
+  const guessed = guessColumns(header, rows);
+  const { submit, start, duration, end, gpus, user, id } = guessed;
   const run = duration === undefined && end !== undefined;
   const fields: readonly (readonly [Field, string | undefined])[] = [
     submit === undefined && start !== undefined ? ['start', start] : ['submit', submit ?? '?'],
@@ -87,6 +90,8 @@ export function proposeColumns(header: Header, text: string): string {
     ['gpus', gpus],
     ['user', user],
     ['id', id],
+    ['gpu_memory', guessed.gpu_memory],
+    ['gpu_load', guessed.gpu_load],
   ];
   const flag = columnsFlag(
     fields.flatMap(([field, column]) => (column ? [[field, column] as const] : [])),
