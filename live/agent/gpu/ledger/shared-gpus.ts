@@ -88,10 +88,10 @@ export class SharedGpus {
   }
 
   /**
-   * The most that the kernel's libraries may allocate beside the cells that began before it. A short
-   * cell sets no limit, so that an allocation can fail and wait for that cell. While a cell has yet
-   * to take promised memory, everybody who cannot give way counts: an allocation would not fail
-   * then, but take the promised memory.
+   * The most GPU memory that the kernel's libraries may allocate beside cells that began earlier.
+   * A short cell normally sets no limit, so that an allocation can fail and wait for that cell.
+   * But while memory is promised and still free, the allocation would succeed and take it. Then
+   * the limit allows for all running cells, and for idle processes that cannot leave.
    */
   limitMb(kernel: string): number | undefined {
     const own = this.leaseOf(kernel);
