@@ -53,6 +53,9 @@ const NEW_SITE_REGRESSIONS = Object.values({
   'a cell starts and asks for a GPU while its host is cut off': [1_200_121],
   'a START without GPUs wins after the cell was found to need one': [1_200_491, 1_200_579],
 }).flat();
+const GROWTH_REGRESSIONS = Object.values({
+  'a kernel keeps both copies of a move that its gateway did not finish': 432_859_333,
+});
 const FAILURES_SHOWN = 20;
 
 /** What was done, and what the gateway asked of its agents. */
@@ -100,7 +103,7 @@ for (const extra of ['jobs', 'full disks'] as const)
 
 for (const extra of ['joining hosts', 'a failing cloud'] as const)
   test(`it holds on a growing site with ${extra}`, () =>
-    liveAll(seedsWith(Math.ceil(SEEDS / 10), []), 'new', extra));
+    liveAll(seedsWith(Math.ceil(SEEDS / 10), GROWTH_REGRESSIONS), 'new', extra));
 
 /** These would take most of the time of a batch of fresh seeds, and find nothing new. */
 const withFixedSeeds = process.env['NBOS_SEED'] ? test.skip : test;

@@ -161,9 +161,11 @@ export function endAdoption(context: Context, reports: Reports): void {
   if (kernel.isPerCell && kernel.running?.ticket === 0)
     for (const replica of kernel.members.values())
       if (replica.member === kernel.running.executor) replica.container = -1;
-  // Clean up after a migration that the previous gateway left unfinished. Not for a single-replica
-  // kernel, where it is unknown which of the two copies is complete.
-  if (kernel.life.minority !== undefined || kernel.meta.replicas === 1) return;
+  // Clean up after a migration that the previous gateway left unfinished. Of a single-replica
+  // kernel's two copies, only one with a ready process is known to be complete.
+  const mayBeIncomplete =
+    kernel.meta.replicas === 1 && [...kernel.members.values()].some(({ ready }) => !ready);
+  if (kernel.life.minority !== undefined || mayBeIncomplete) return;
   dropUnreported(context, reports);
   dismissSurplus(context);
 }
