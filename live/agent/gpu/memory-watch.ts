@@ -93,6 +93,7 @@ export class MemoryWatch {
     const { gpus, access, meter, shared, permissions } = this.#parts;
     const users = permissions.users();
     const moves = this.#moves;
+    const startedAt = performance.now();
     // The poll of GPU use already logs a failing driver.
     meter.record(await access?.read?.(users).catch(() => undefined));
     if (!meter.isCurrent) return;
@@ -100,14 +101,14 @@ export class MemoryWatch {
     const hasMoved = moves !== this.#moves;
     for (const { id, pid } of users)
       if (permissions.pidOf(id) === pid)
-        this.#enter(id, hasMoved || permissions.accessing.includes(id));
+        this.#enter(id, hasMoved || permissions.accessing.includes(id), startedAt);
   }
 
   /** While a process `mayBeMoving` to or from host memory, the driver shows only a part of it. */
-  #enter(kernel: string, mayBeMoving: boolean): void {
+  #enter(kernel: string, mayBeMoving: boolean, readAt: number): void {
     const { gpus, meter, shared } = this.#parts;
     const heldMb = meter.observe(kernel);
-    const leased = shared.leaseOf(kernel)?.devices ?? [];
+    const { devices: leased = [], at: leasedAt = Infinity } = shared.leaseOf(kernel) ?? {};
     if (leased.some((gpu) => meter.heldMb(kernel, gpu) > 0)) gpus.bind(kernel, leased, true);
     const proc = gpus.processes.get(kernel);
     if (proc === undefined || proc.state === 'parked' || (mayBeMoving && heldMb < proc.keptMb))
@@ -115,8 +116,9 @@ export class MemoryWatch {
     if (heldMb > 0) {
       gpus.describe(kernel, { heldMb });
       this.#measured.add(kernel);
-    } else if (leased.length > 0 && proc.visible === undefined && proc.heldMb !== undefined) {
-      // A script has ended, while its cell or terminal goes on.
+    } else if (leasedAt <= readAt && proc.visible === undefined && proc.heldMb !== undefined) {
+      // A script has ended, while its cell or terminal goes on. A reading from before the lease may
+      // have missed a job that the previous cell left running.
       gpus.vacated(kernel);
       this.noteMove();
     }

@@ -16,6 +16,7 @@ const SEEDS = seedCount(120);
 const REGRESSIONS = Object.values({
   'a slow poll still shows a background job that has ended, and whose GPU was given away': 2039,
   'a process crashes in its first cell on a shared GPU, which is then leased whole': 1_200_072,
+  'a slow reading does not show a background job yet': 432_859_385,
 });
 const KERNELS = ['a', 'b', 'c', 'd'];
 const CELLS = 8;
