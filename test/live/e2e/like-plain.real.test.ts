@@ -225,6 +225,7 @@ testWithPart(test, missingKernel, 'the same with three replicas that take turns'
 
 /** What a plain kernel with the first cell takes, and the neighbour's interpreter. */
 const PLAIN_MB = 80;
+const WAKES_ON_FULL_DISK = 432_859_322;
 
 testWithPart(
   test,
@@ -234,7 +235,7 @@ testWithPart(
     const workspace = mkdtempSync(join(tmpdir(), 'nbos-like-plain-'));
     const server = await StockServer.start('python3', workspace);
     try {
-      for (const seed of seedsWith(seedCount(4), [])) {
+      for (const seed of seedsWith(seedCount(4), [WAKES_ON_FULL_DISK])) {
         const { diskMb, memoryMb, valuesMb } = tightDayOf(seed);
         await onSmallMachine({ diskMb, words: ['--workspace', workspace] }, async (machine) => {
           // The service's own memory comes on top, as does the disk, which is a tmpfs.

@@ -33,6 +33,7 @@ from .directories import found_again
 from .import_folders import IMPORT_FOLDERS, importing_from_same_folders
 
 MAX_TRIAL_SECONDS = 1200
+MIN_SCRATCH_BYTES = 1 << 20
 UNTRIED = 'the import of %s cannot be tried in a sandbox first (%s)'
 FAILS = 'the import of %s fails in a sandbox without writes, connections or GPUs (%s)'
 
@@ -68,15 +69,21 @@ def descriptors_in(path: str) -> list[int]:
     return [int(path.split('/')[4])] if path.startswith('/proc/self/fd/') else []
 
 
+def scratch_parent() -> str | None:
+    """Where a trial may write. Shared memory stands in for a full disk, so that a kernel wakes."""
+    if sandbox.Sandbox.scratch or not HELPER.directory:
+        return sandbox.Sandbox.scratch or None
+    # In a container or an account of its own, the spool is the kernel's only directory on disk.
+    spool = os.path.join(HELPER.directory, 'spool')
+    return spool if shutil.disk_usage(spool).free >= MIN_SCRATCH_BYTES else '/dev/shm'
+
+
 class Trial:
     """A process that imports modules in a sandbox, while this one imports their libraries."""
 
     def __init__(self, names: Sequence[str]) -> None:
         self.names = names
-        # In a container or an account of its own, the kernel can write only to the spool.
-        spool = HELPER.directory and os.path.join(HELPER.directory, 'spool')
-        folder = sandbox.Sandbox.scratch or spool or None
-        self.scratch = tempfile.mkdtemp(prefix='trial-', dir=folder)
+        self.scratch = tempfile.mkdtemp(prefix='trial-', dir=scratch_parent())
         ran_in = IMPORT_FOLDERS.ran_in
         orders = {
             'sandbox': source_of(sandbox), 'scratch': self.scratch,
