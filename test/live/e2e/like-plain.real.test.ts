@@ -98,7 +98,10 @@ class Pair {
   /** Waits until the kernel is in none of the `passing` states, and returns its state. */
   saved(passing: readonly string[]): Promise<string> {
     return this.#system.until(`it is not ${passing}`, async () => {
-      const { state } = (await this.#system.kernel(this.#id)).saving!;
+      const { saving, pinKinds } = await this.#system.kernel(this.#id);
+      // A state such as `pinned` takes precedence over `lagging`.
+      const lags = saving!.state !== 'not-saved' && pinKinds?.includes('lag');
+      const state = lags ? 'lagging' : saving!.state;
       return !passing.includes(state) && state;
     });
   }
