@@ -181,7 +181,7 @@ export class DeviceGuard {
       suspend: (cell, usedMb) => {
         const before = resident();
         // Nothing was parked, so the script that the last reading showed has ended.
-        if (usedMb === undefined && shared.leaseOf(kernel)) gpus.vacated(kernel);
+        if (usedMb === undefined && before.length > 0) gpus.vacated(kernel);
         const ids = gpus.suspend(kernel, cell, usedMb);
         if (usedMb !== undefined) this.#freed.expect(before.length > 0 ? before : ids, own());
         uses.leaseEnded(kernel, ids);

@@ -115,6 +115,8 @@ export class GpuProcess implements KernelCuda {
   readonly #machine: FakeGpus;
   readonly #python: FakePython;
   readonly #isShared: () => boolean;
+  /** Whether the host can neither park nor end the process. */
+  readonly #isStuck: () => boolean;
   #contexts: number[] = [];
   #childContexts: number[] = [];
   #jobContexts: number[] = [];
@@ -122,7 +124,13 @@ export class GpuProcess implements KernelCuda {
   #canPark = true;
   #callsCuda = false;
 
-  constructor(machine: FakeGpus, python: FakePython, isShared = () => false) {
+  constructor(
+    machine: FakeGpus,
+    python: FakePython,
+    isShared = () => false,
+    isStuck = () => false,
+  ) {
+    this.#isStuck = isStuck;
     this.#isShared = isShared;
     this.#machine = machine;
     this.#python = python;
@@ -197,8 +205,12 @@ export class GpuProcess implements KernelCuda {
       const [other] = this.#machine.occupants(gpu).filter((each) => each !== this);
       if (other === undefined) continue;
       const usedMb = this.#machine.usedOn(gpu) + (this.occupied.includes(gpu) ? 0 : this.sizeMb);
+      // A cell does not wait for a neighbour that cannot leave, but a restore must.
+      const mayBeShort =
+        !this.#isParked &&
+        this.#machine.occupants(gpu).some((each) => each !== this && each.#isStuck());
       if (!this.#isShared()) this.#violate(`${what} while ${other.#python.pid} is on GPU ${gpu}`);
-      else if (usedMb > this.#machine.memoryMb[gpu]!)
+      else if (usedMb > this.#machine.memoryMb[gpu]! && !mayBeShort)
         this.#violate(`${what} without room on GPU ${gpu}`);
       else this.#machine.seen.add('shared');
     }

@@ -17,6 +17,7 @@ const REGRESSIONS = Object.values({
   'a slow poll still shows a background job that has ended, and whose GPU was given away': 2039,
   'a process crashes in its first cell on a shared GPU, which is then leased whole': 1_200_072,
   'a slow reading does not show a background job yet': 432_859_385,
+  'a suspended cell keeps its whole GPU for a job that has ended': 81_000_004,
 });
 const KERNELS = ['a', 'b', 'c', 'd'];
 const CELLS = 8;
@@ -102,7 +103,8 @@ class Notebook {
     this.#host.devices = storm.guard.devicesOf(name);
     this.#host.makePython = (python) => {
       this.#say(`starts process ${python.pid}`);
-      new GpuProcess(storm.machine, python, this.#host.devices!.isShared);
+      const { isShared, kept } = this.#host.devices!;
+      new GpuProcess(storm.machine, python, isShared, () => kept()?.state === 'stuck');
       return python;
     };
   }
