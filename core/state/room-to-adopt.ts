@@ -10,7 +10,8 @@ export function hasRoomToAdopt(
   isShared = false,
 ): boolean {
   if (isShared) return canShare(host, devicesIn(devices)[0] ?? -1);
-  // A cell can have started without the GPUs that it is now known to need. Any free ones will do.
+  // The cell started without GPUs, and was then found to need some. It is tied to no particular
+  // GPU, so the host only needs enough free ones.
   if (devices === 0 && need.gpuMillis > 0) return hasRoomToReserve(host, need);
   const unheld = devices & ~host.heldDevices;
   const others = { ...need, gpuMillis: 0, vramMb: 0 };

@@ -117,8 +117,8 @@ export class MemoryWatch {
       gpus.describe(kernel, { heldMb });
       this.#measured.add(kernel);
     } else if (leasedAt <= readAt && proc.visible === undefined && proc.heldMb !== undefined) {
-      // A script has ended, while its cell or terminal goes on. A reading from before the lease may
-      // have missed a job that the previous cell left running.
+      // The child process that used the GPU has exited, while its cell or terminal goes on. Only
+      // trust a driver reading that began during this lease: an older one may predate the child.
       gpus.vacated(kernel);
       this.noteMove();
     }

@@ -88,10 +88,12 @@ export class SharedGpus {
   }
 
   /**
-   * The most GPU memory that the kernel's libraries may allocate beside cells that began earlier.
-   * A short cell normally sets no limit, so that an allocation can fail and wait for that cell.
-   * But while memory is promised and still free, the allocation would succeed and take it. Then
-   * the limit allows for all running cells, and for idle processes that cannot leave.
+   * The cap on this kernel's GPU memory, which protects earlier cells on the same GPU.
+   *
+   * Cells younger than `SHORT_CELL_MS` normally do not lower the cap, because a failed allocation
+   * can wait for them to end. But if a neighbour has yet to allocate memory that it was promised,
+   * this kernel would take that memory instead of waiting. The cap then subtracts the memory of all
+   * other running cells, and of idle processes that cannot be evicted.
    */
   limitMb(kernel: string): number | undefined {
     const own = this.leaseOf(kernel);
