@@ -11,7 +11,7 @@ import { reviewSharedGpus } from './sharing/review.ts';
 import type { State } from './state/state.ts';
 
 /** Limit on the iterations of `settle`, to catch an endless loop. No real event comes near it. */
-const MOST_ROUNDS = 1_000_000;
+const MAX_ROUNDS = 1_000_000;
 
 /**
  * Makes all of the scheduler's decisions, in a fixed order. Event handlers only update the state
@@ -20,7 +20,7 @@ const MOST_ROUNDS = 1_000_000;
 export function settle(state: State): void {
   const { marks } = state;
   for (let round = 0; round === 0 || marks.any; round++) {
-    assert(round < MOST_ROUNDS, 'decisions follow from decisions without an end');
+    assert(round < MAX_ROUNDS, 'decisions follow from decisions without an end');
     marks.any = false;
     // Kernels get the replicas that they lack, on hosts that can take them.
     placeReplicas(state);

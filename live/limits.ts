@@ -8,21 +8,21 @@ type Bounds = Partial<Pick<NumberOption, 'min' | 'max' | 'type'>>;
 type Written = Readonly<Record<string, readonly [value: number, meaning: string, bounds?: Bounds]>>;
 type Limits<W extends Written> = { readonly [K in keyof W]: number };
 
-const MOST = 1e15;
+const MAX = 1e15;
 /** Upper bound for timer durations, about 23 days: Node fires a timer above 2 ** 31 ms at once. */
-const MOST_TIMER_MS = 2e9;
+const MAX_TIMER_MS = 2e9;
 
 /** Bounds for a limit that may also be set to 0. */
 export const OR_ZERO: Bounds = { min: 0 };
 /** Bounds for a duration that is never passed to a timer, and so may exceed Node's timer limit. */
-export const NO_TIMER: Bounds = { max: MOST };
+export const NO_TIMER: Bounds = { max: MAX };
 /** Caps heartbeat intervals at 500 ms: hosts treat a second of silence as a network failure. */
 export const HEARTBEAT_BOUNDS: Bounds = { max: 500 };
 
 /** Default time that the gateway waits for a host's answer to a request (option `hostAnswerMs`). */
 export const HOST_ANSWER_MS = 10_000;
 /** Upper bound of the migration timeout `moveMs`: Node's `fetch` gives up after five minutes. */
-export const MOST_MOVE_MS = 290_000;
+export const MAX_MOVE_MS = 290_000;
 /** Assumed throughput of a slow disk or network. Timeouts grow with data size at this rate. */
 export const SLOW_BYTES_PER_MS = 10_000;
 
@@ -46,7 +46,7 @@ export function optionsOf(group: OptionGroup, written: Written): Record<string, 
   const options = Object.entries(written).map(([name, [value, meaning, own]]) => {
     const unit = UNITS.find(([end]) => name.endsWith(end))?.[1] ?? '';
     const type = ['', 'ms', 'bytes'].includes(unit) ? 'integer' : 'number';
-    const max = unit === 'ms' ? MOST_TIMER_MS : MOST;
+    const max = unit === 'ms' ? MAX_TIMER_MS : MAX;
     const bounds = { type, default: value, min: value === 0 ? 0 : 1, max, ...own };
     return [name, { ...bounds, group, unit, source: 'guess', meaning }];
   });

@@ -47,7 +47,7 @@ export function isReadForEachReplica(name: string): boolean {
 }
 
 /** Each row requires limit ≥ factor × other limit, and says what would go wrong otherwise. */
-const AT_LEAST = [
+const MINIMUMS = [
   ['suspectMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],
   ['hostGoneMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],
   ['gatewayGoneMs', 2, 'beatMs', 'a healthy gateway would count as silent'],
@@ -65,13 +65,13 @@ const AT_LEAST = [
  */
 export function consistentLimits(given: GivenLimits): GivenLimits {
   const limitOf = (name: string): number => given[name] ?? LIVE_OPTIONS[name]!.default;
-  for (const [name, times, other, harm] of AT_LEAST) {
-    const least = times * limitOf(other);
-    if (limitOf(name) < least)
+  for (const [name, times, other, harm] of MINIMUMS) {
+    const min = times * limitOf(other);
+    if (limitOf(name) < min)
       throw new NbosError(
         'config-bad-value',
         `${name}=${limitOf(name)} does not fit ${other}=${limitOf(other)}: ${harm}`,
-        `Set ${name} to at least ${least}, or lower ${other}.`,
+        `Set ${name} to at least ${min}, or lower ${other}.`,
       );
   }
   return given;

@@ -103,8 +103,8 @@ export class Engine {
   /**
    * Handles up to `most` events, none later than `until`. False once nothing is left to do.
    */
-  advance(most: number, until: number): boolean {
-    for (let left = most; left > 0; left--) {
+  advance(max: number, until: number): boolean {
+    for (let left = max; left > 0; left--) {
       if (this.endsWithUsers && this.everybodyLeft()) return false;
       if (this.heap.peekAtMs() > until || !this.heap.pop()) return false;
       const at = this.heap.atMs;

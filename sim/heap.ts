@@ -57,13 +57,13 @@ export class EventHeap {
 
   /** Priority of the next event. The heap must not be empty. */
   peekPriority(): number {
-    let least = 0;
+    let min = 0;
     if (this.#open) {
       const [left, right] = [this.#times[1]!, this.#times[2]!];
       const earlier = right < left || (right === left && this.#ranks[2]! < this.#ranks[1]!);
-      least = this.#used > 2 && earlier ? 2 : 1;
+      min = this.#used > 2 && earlier ? 2 : 1;
     }
-    return Math.floor(this.#ranks[least]! / SEQUENCES);
+    return Math.floor(this.#ranks[min]! / SEQUENCES);
   }
 
   /**

@@ -68,7 +68,7 @@ const MINUTE_MS = 60_000;
  * Limit on the simulated time of a check, whose workload spans about two hours. Without a limit, a
  * policy that never starts a cell would make the check hang.
  */
-const MOST_DAYS = 3;
+const MAX_DAYS = 3;
 const GPU = vector(4_000, 16_000, 1_000, 16_000);
 
 function gpus(count: number) {
@@ -108,7 +108,7 @@ async function play(
   signal: AbortSignal | undefined,
   layer: PartialConfig,
 ): Promise<CheckedRun> {
-  const untilMs = MOST_DAYS * 1_440 * MINUTE_MS;
+  const untilMs = MAX_DAYS * 1_440 * MINUTE_MS;
   const config = configFor(policy, { hosts: 6, minHosts: 1, bufferHosts: 1, untilMs }, layer);
   const result = await simulate({ trace, policy, config, check: true, signal });
   return { ...result, traceCells: trace.cells.count };
@@ -120,7 +120,7 @@ async function play(
 function allAnswered({ summary, traceCells }: CheckedRun, may: readonly string[] = []): string {
   const unfinished = Number(summary['unfinished']) + traceCells - Number(summary['cells']);
   if (unfinished > 0)
-    return `${unfinished} of ${traceCells} cells are unfinished after ${MOST_DAYS} simulated days: does the policy make them wait for ever?`;
+    return `${unfinished} of ${traceCells} cells are unfinished after ${MAX_DAYS} simulated days: does the policy make them wait for ever?`;
   for (const state of ['aborted', 'rejected'])
     if (Number(summary[state]) > 0 && !may.includes(state))
       return `${summary[state]} of ${summary['cells']} cells ended ${state}`;

@@ -90,7 +90,7 @@ export class SharedGpus {
       : factor * grown * modelMb;
     const mb = gpuContextMb + Math.round(tensorsMb);
     const { gpus } = this.#state.hosts[host]!;
-    const largestMb = gpus.reduce((most, { memoryMb }) => Math.max(most, memoryMb), 0) || Infinity;
+    const largestMb = gpus.reduce((max, { memoryMb }) => Math.max(max, memoryMb), 0) || Infinity;
     if (modelMb > largestMb) this.#oversized.add(session);
     return Math.min(mb, largestMb);
   }

@@ -25,7 +25,7 @@ const YEAR_MS = 365.25 * 86_400_000;
  * Limit on a trace's length. The autoscaler runs periodically, so even idle years take time to
  * simulate.
  */
-const MOST_YEARS = 200;
+const MAX_YEARS = 200;
 
 /**
  * The arguments of `simulate`: the trace, policy and configuration, the output folder, and
@@ -148,10 +148,10 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
 function traceEndOf(trace: Trace, oracle: Oracle, { untilMs }: Config): number {
   const endMs = Math.max(trace.endMs, oracle.timesMs.at(-1) ?? 0);
   const cutMs = untilMs > 0 ? Math.min(untilMs, endMs) : endMs;
-  if (cutMs <= MOST_YEARS * YEAR_MS) return cutMs;
+  if (cutMs <= MAX_YEARS * YEAR_MS) return cutMs;
   throw new NbosError(
     'trace-too-long',
-    `trace ${trace.name} spans ${Math.ceil(cutMs / YEAR_MS)} years; at most ${MOST_YEARS} are simulated`,
+    `trace ${trace.name} spans ${Math.ceil(cutMs / YEAR_MS)} years; at most ${MAX_YEARS} are simulated`,
     'Check the units of its times with nbos trace check, or end the run earlier with --until.',
   );
 }

@@ -156,8 +156,8 @@ test('on a crowded cluster whoever is first is served before long', () => {
         heads.cellMs <= longestCell + slack,
         `${name}: a cell was first for ${heads.cellMs}`,
       );
-      const most = 2 * longestSession + longestCell + slack;
-      assert.ok(heads.kernelMs <= most, `${name}: a kernel was first for ${heads.kernelMs} ms`);
+      const max = 2 * longestSession + longestCell + slack;
+      assert.ok(heads.kernelMs <= max, `${name}: a kernel was first for ${heads.kernelMs} ms`);
     }
   }
 });

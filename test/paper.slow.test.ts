@@ -11,7 +11,7 @@ import { synthesizeDemo } from '../traces/synthesize/index.ts';
 
 const CLUSTER = { hosts: 30, gpusPerHost: 8 };
 const SEEDS = [1, 2, 3];
-const COLD_START_LEAST_MS = 5_000;
+const MIN_COLD_START_MS = 5_000;
 
 /** Made once, since it takes as long as a run. */
 const TRACES = new Map(SEEDS.map((seed) => [seed, synthesizeDemo({ seed })]));
@@ -73,7 +73,7 @@ claim('lcp saves more than notebookos, with a longer tail of delays', async (see
 
 claim('the median delay of batch-fcfs is at least a container start', async (seed) => {
   const batch = await run('batch-fcfs', seed);
-  assert.ok(of(batch, 'delay_p50_ms') > COLD_START_LEAST_MS);
+  assert.ok(of(batch, 'delay_p50_ms') > MIN_COLD_START_MS);
   assert.ok(of(batch, 'delay_p50_ms') >= of(batch, 'container_start_mean_ms') / 2);
 });
 

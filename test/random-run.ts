@@ -32,8 +32,8 @@ export class Dice {
   }
 
   /** An integer from `least` to `most`. */
-  between(least: number, most: number): number {
-    return least + (hash4(this.seed, this.drawn++, 77, 0) % (most - least + 1));
+  between(min: number, max: number): number {
+    return min + (hash4(this.seed, this.drawn++, 77, 0) % (max - min + 1));
   }
 
   chance(percent: number): boolean {

@@ -25,7 +25,7 @@ import { markCells, takeGpusOnDemand } from './sim/live-cells.ts';
 import { SuspensionsServe } from './support/suspensions-serve.ts';
 
 /** No run of this size comes near it: more is a loop that does not end. */
-const MOST_EVENTS = 200_000;
+const MAX_EVENTS = 200_000;
 /** Under frequent GPU faults, a cell that needs a whole host can wait for days. */
 const LONGEST_RUN_MS = 7 * 24 * 3_600_000;
 
@@ -54,7 +54,7 @@ class Client implements Observer {
 /** Fails a run that does not end. The autoscaler's periodic timer alone is no sign of that. */
 function checkBounded({ events, core }: Engine, { scaleIntervalMs }: RandomRun['config']): void {
   const ticks = Math.min(core.state.now, LONGEST_RUN_MS) / scaleIntervalMs;
-  assert.ok(events - ticks < MOST_EVENTS, `still going on after ${events} events`);
+  assert.ok(events - ticks < MAX_EVENTS, `still going on after ${events} events`);
 }
 
 function run({ trace, policy, config }: RandomRun): void {
@@ -70,7 +70,7 @@ function runWithAgents({ trace, policy, config }: RandomRun): void {
   const agents = new AgentLedgers(config);
   const engine = new Engine(trace, policy, config, agents, { check: true });
   agents.watch(engine.core.state);
-  assert.not.ok(engine.advance(MOST_EVENTS, Number.POSITIVE_INFINITY), 'the run does not end');
+  assert.not.ok(engine.advance(MAX_EVENTS, Number.POSITIVE_INFINITY), 'the run does not end');
   checkDrained(engine.core.state);
 }
 

@@ -6,7 +6,7 @@ import { suite } from 'uvu';
 const EPOCH_MS = 1_900_000_000_000 - (1_900_000_000_000 % 86_400_000) + 43_200_000;
 
 /** Heartbeats would keep a test that waits in vain running for ever. */
-const MOST_TIMERS = 100_000;
+const MAX_TIMERS = 100_000;
 
 class Timer {
   at = 0;
@@ -113,7 +113,7 @@ export async function inVirtualTime<T>(body: () => Promise<T>): Promise<T> {
       await Promise.resolve();
       await new Promise((resolve) => process.nextTick(resolve));
       if (isOver) return await result;
-      if (fired > MOST_TIMERS)
+      if (fired > MAX_TIMERS)
         throw new Error(`the test has not ended after ${fired} timers and ${clock.now} virtual ms`);
       if (!clock.advance()) throw new Error('the test waits, and no timer is left to wake it');
     }

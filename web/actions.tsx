@@ -110,7 +110,7 @@ export interface Deed {
   readonly state: 'doing' | 'done' | 'failed';
 }
 
-const MOST_DEEDS = 100;
+const MAX_DEEDS = 100;
 /** How long a notebook's row shows a success message. Failures do not expire. */
 const TOLD_MS = 60_000;
 /** The actions that the user has taken on this page, newest first. */
@@ -124,7 +124,7 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
   const tell = (state: Deed['state'], text: string): void => {
     const others = deeds.value.filter((deed) => deed.number !== number);
     const deed = { number, at: Date.now(), id, name: notebook, text, state };
-    deeds.value = [deed, ...others].slice(0, MOST_DEEDS);
+    deeds.value = [deed, ...others].slice(0, MAX_DEEDS);
   };
   tell('doing', doing);
   try {

@@ -10,7 +10,7 @@ const AGAIN_MS = 1_000;
  */
 const PAUSES = 10;
 const NEAR_PX = 10;
-const MOST_CHARS = 20_000;
+const MAX_CHARS = 20_000;
 const IMAGES = ['image/png', 'image/jpeg'] as const;
 /** ANSI escape sequences for colours and cursor movement. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: ANSI sequences begin with ESC
@@ -36,8 +36,8 @@ export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must scroll the output
     <div ref={box} class="output" tabIndex={0} role="log" aria-label="Output">
-      {text.length > MOST_CHARS && <p class="help">Earlier output is not shown.</p>}
-      {text !== '' && <pre>{text.slice(-MOST_CHARS)}</pre>}
+      {text.length > MAX_CHARS && <p class="help">Earlier output is not shown.</p>}
+      {text !== '' && <pre>{text.slice(-MAX_CHARS)}</pre>}
       {images.map((source) => (
         <img key={source} src={source} alt="Figure from the cell" />
       ))}

@@ -222,7 +222,7 @@ function newPlot(place: HTMLElement, width: number): UPlot {
     {
       ...{ width, height: HEIGHT },
       cursor: { drag: { x: false, y: false } },
-      scales: { y: { range: (_, __, most) => [0, Math.max(1, most * 1.05)] }, s: { range } },
+      scales: { y: { range: (_, __, max) => [0, Math.max(1, max * 1.05)] }, s: { range } },
       axes: [
         {
           ...axis,
@@ -262,7 +262,7 @@ function colourOf(place: HTMLElement, name: string): string {
   return color;
 }
 
-const range: UPlot.Range.Function = (_, __, most) => [0, Math.max(1, (most ?? 0) * 1.05)];
+const range: UPlot.Range.Function = (_, __, max) => [0, Math.max(1, (max ?? 0) * 1.05)];
 
 /** An axis label, with only as much precision as the tick interval needs. */
 function shortMoment(atMs: number, stepMs: number): string {

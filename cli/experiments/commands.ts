@@ -1,4 +1,4 @@
-import { MOST_JOBS, MOST_SEEDS } from '../../experiments/matrix/limits.ts';
+import { MAX_JOBS, MAX_SEEDS } from '../../experiments/matrix/limits.ts';
 import {
   type Arguments,
   addCommand,
@@ -41,7 +41,7 @@ const EXPERIMENT: OptionTable = {
 /** Flags of the built-in experiments. */
 const STUDY: OptionTable = {
   trace: word('workload of a built-in experiment, except scale (default: a synthetic one)'),
-  seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'seeds of a built-in experiment'),
+  seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'seeds of a built-in experiment'),
   scenario: word('scenario of the experiment frontier (default paper)', {
     choices: ['paper', 'cloud'],
   }),
@@ -89,14 +89,14 @@ export function addExperimentCommands(program: Program): void {
       policies: word('comma-separated names or paths; the first is the baseline', {
         default: 'reservation,notebookos,batch-fcfs,lcp',
       }),
-      seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'number of seeds, counted up from --seed', {
+      seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'number of seeds, counted up from --seed', {
         default: '1',
       }),
       resample: flag('resample the sessions for each seed, for intervals over workloads'),
       ...RUN_FLAGS,
       jobs: wholeNumber(
         'jobs',
-        [0, MOST_JOBS],
+        [0, MAX_JOBS],
         'worker processes at once; 0: all runs in this one',
         { default: '0' },
       ),
@@ -129,14 +129,9 @@ export function addExperimentCommands(program: Program): void {
     'fidelity <folder>',
     'repeat a recorded live run in the simulator and show how far its measures are off',
     {
-      seeds: wholeNumber(
-        'seeds',
-        [1, MOST_SEEDS],
-        'number of simulations, each with its own seed',
-        {
-          default: '15',
-        },
-      ),
+      seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'number of simulations, each with its own seed', {
+        default: '15',
+      }),
     },
     async (given) => (await import('./fidelity.ts')).compareWithLive(given),
     { folder: { type: 'string', describe: 'run folder of nbos replay', demandOption: true } },
@@ -185,7 +180,7 @@ function addExperimentGroup(program: Program): void {
         out: word('folder of results (default results/NAME), shared by shards'),
         jobs: wholeNumber(
           'jobs',
-          [1, MOST_JOBS],
+          [1, MAX_JOBS],
           'worker processes at once; by default one per core, as memory allows',
         ),
         resume: flag(

@@ -80,8 +80,8 @@ async function simulateCrowds(
     }
     for (const policy of policies)
       crowds.push({ policy, users, days: runs.filter((each) => each.policy === policy) });
-    for (const { most, tooMany } of [OURS, PLAIN].map((policy) => capacityOf(crowds, policy)))
-      if (tooMany !== Infinity) sizes.add(Math.ceil((most + tooMany) / 2));
+    for (const { max, tooMany } of [OURS, PLAIN].map((policy) => capacityOf(crowds, policy)))
+      if (tooMany !== Infinity) sizes.add(Math.ceil((max + tooMany) / 2));
   }
   return crowds;
 }

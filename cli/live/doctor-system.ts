@@ -18,7 +18,7 @@ import { readSite } from './settings/site-file.ts';
 /** The private system of `nbos doctor --gpu`: an `nbos up` with the host's settings. */
 
 const START_MS = 60_000;
-const MOST_LOG_LINES = 200;
+const MAX_LOG_LINES = 200;
 /** Parking is tried even where it is off, and a background cell is suspended at once. */
 const TRIAL_OPTIONS = { parking: true, queueOrder: 'fair', timeSliceMs: 0, gpuSharing: 'managed' };
 
@@ -116,5 +116,5 @@ async function warningsOf(data: string): Promise<string[]> {
   return text
     .split('\n')
     .filter((line) => /"level":"(warn|error|fatal)"/.test(line))
-    .slice(0, MOST_LOG_LINES);
+    .slice(0, MAX_LOG_LINES);
 }

@@ -61,8 +61,8 @@ export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise
   const status = await client.status();
   const gpusPerHost = Math.max(0, ...status.hosts.map(({ gpus }) => gpus));
   const trace = await loadedTrace(given, gpusPerHost);
-  const most = numberOf(given, 'most-sessions') ?? Number.POSITIVE_INFINITY;
-  const sessions = playedSessions(trace, most);
+  const max = numberOf(given, 'most-sessions') ?? Number.POSITIVE_INFINITY;
+  const sessions = playedSessions(trace, max);
   checkFits(sessions, gpusPerHost);
   const clock = new WorkloadClock(speedOf(given));
   const progress = new Progress(sessions, trace.endMs, clock);
@@ -196,8 +196,8 @@ async function loadedTrace(given: Arguments, gpus: number): Promise<Trace> {
 
 /** A host type that limits only GPUs, as live systems do. */
 function hostOf(gpus: number): HostType {
-  const most = Number.MAX_SAFE_INTEGER;
-  const unlimited = { cpuMillis: most, memoryMb: most, vramMb: most, maxHosts: 1 };
+  const max = Number.MAX_SAFE_INTEGER;
+  const unlimited = { cpuMillis: max, memoryMb: max, vramMb: max, maxHosts: 1 };
   return { ...unlimited, name: '', gpus, gpuType: '', speed: 1, pricePerHour: 0 };
 }
 

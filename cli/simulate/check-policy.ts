@@ -27,7 +27,7 @@ export interface CheckAnswer {
 }
 
 /** Stop after this many checks have hung or crashed: further ones would add nothing. */
-const MOST_ENDLESS = 2;
+const MAX_ENDLESS = 2;
 
 /**
  * `nbos policy check`: runs the standard policy test suite on a policy file, and prints each
@@ -66,7 +66,7 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
       unusable = loadingError(error);
       if (unusable !== undefined) return false;
       tell({ check, fault: error.message });
-      return ++endless < MOST_ENDLESS;
+      return ++endless < MAX_ENDLESS;
     },
   });
   if (unusable !== undefined) throw unusable;

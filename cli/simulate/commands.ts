@@ -1,5 +1,5 @@
 import { NbosError } from '../../core/errors.ts';
-import { MOST_SEEDS } from '../../experiments/matrix/limits.ts';
+import { MAX_SEEDS } from '../../experiments/matrix/limits.ts';
 import {
   type Arguments,
   addCommand,
@@ -160,7 +160,7 @@ function addPlan(program: Program): void {
       policies: word(
         'names or files, separated by commas (default: auto,reservation,notebookos, and batch-fcfs or with --users fair; with --trace: auto,culling,culling-saved,reservation,notebookos,plain-sharing)',
       ),
-      seeds: wholeNumber('seeds', [1, MOST_SEEDS], 'workloads to try each number of hosts with', {
+      seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'workloads to try each number of hosts with', {
         default: '5',
       }),
       hosts: count(

@@ -46,7 +46,7 @@ const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
 const WAIT_TARGET = { ...TARGET, ...parseTarget(`daily_wait_minutes<${TARGET.dailyWaitMinutes}`) };
 const LOOSENED =
   'on no number of servers do 99 % of the cells start within 30 s, because starting kernels and loading models take longer. The plan limits only the minutes waited a day.';
-const LEAST_OTHER_SHARE = 0.05;
+const MIN_OTHER_SHARE = 0.05;
 /**
  * Codes of the trace importer's notes that are not shown as warnings, because the report's list of
  * assumptions already covers them.
@@ -145,12 +145,12 @@ function serversOf(config: Config): number[] {
 /**
  * Computes how many servers to set aside for GPU work that appears in the site's metrics but not in
  * its log, enough for that work's peak. Undefined if that work is less than the fraction
- * LEAST_OTHER_SHARE of all work.
+ * MIN_OTHER_SHARE of all work.
  */
 function otherWorkOf({ notes, site }: SourcedTrace, servers: number[]): SiteReport['otherWork'] {
   const { share = 0, gpuHours = 0 } = notes.find(({ code }) => code === 'work-of-others') ?? {};
   const gpus = site?.otherGpus ?? 0;
-  if (share < LEAST_OTHER_SHARE) return undefined;
+  if (share < MIN_OTHER_SHARE) return undefined;
   let [count, taken] = [0, 0];
   while (taken < gpus && count < servers.length - 1) {
     count++;

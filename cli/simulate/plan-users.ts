@@ -43,7 +43,7 @@ export async function planCrowd(given: Arguments): Promise<void> {
   const { trace, config } = await loadRecorded(given, textOf(given, 'from'));
   const plans = await planUsers({
     ...{ trace, policies, hosts, target, seeds },
-    mostWaitHours: waitMs / HOUR_MS,
+    maxWaitHours: waitMs / HOUR_MS,
     config: Object.assign({}, config, ...layers),
     signal: interruption.signal,
     onProgress: process.stderr.isTTY ? (what) => printNote(given, what) : undefined,

@@ -32,7 +32,7 @@ export async function planCapacity(given: Arguments): Promise<void> {
     textOf(given, 'policies') ?? 'auto,reservation,notebookos,batch-fcfs',
   );
   for (const policy of policies) await resolvePolicy(policy);
-  const { hosts: most = 1000, ...flags } = given;
+  const { hosts: max = 1000, ...flags } = given;
   const layers = await configLayers(flags);
   warnOfModelSize(given, layers);
   const { trace, config } = await loadRecorded(given, textOf(given, 'from'));
@@ -41,7 +41,7 @@ export async function planCapacity(given: Arguments): Promise<void> {
   const plans = await planHosts({
     ...{ trace, policies, target, seeds },
     config: options,
-    most: Number(most),
+    max: Number(max),
     signal: interruption.signal,
     onProgress: process.stderr.isTTY ? (what) => printNote(given, what) : undefined,
   });

@@ -18,8 +18,8 @@ import { configLayers } from '../run-flags.ts';
 import { printImportNotes } from '../trace/actions.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 
-const MOST_WAITING = 100;
-const MOST_ANSWER_BYTES = 4096;
+const MAX_WAITING = 100;
+const MAX_ANSWER_BYTES = 4096;
 const ANSWERS =
   'Answer each step with one line: {"host":0}, {"host":0,"gpus":[1]}, "wait" or null.';
 const GPU_ANSWERS = 'Answer each step with one line: {"host":0,"gpu":1}, "wait" or null.';
@@ -57,7 +57,7 @@ export async function stepThrough(given: Arguments): Promise<void> {
       ...question,
       hosts,
       running,
-      waiting: waiting.slice(0, MOST_WAITING),
+      waiting: waiting.slice(0, MAX_WAITING),
       waitingCount: waiting.length,
       completed: completed.splice(0),
     });
@@ -153,16 +153,16 @@ function send(message: object): void {
 
 /** Yields the lines of stdin. Reads synchronously, because the scheduler cannot await a policy. */
 function* inputLines(): Generator<string, undefined> {
-  const buffer = Buffer.alloc(MOST_ANSWER_BYTES);
+  const buffer = Buffer.alloc(MAX_ANSWER_BYTES);
   let rest = '';
-  while (rest.length <= MOST_ANSWER_BYTES) {
+  while (rest.length <= MAX_ANSWER_BYTES) {
     const count = blocking(() => readSync(0, buffer));
     if (count === 0) return;
     const lines = (rest + buffer.toString('latin1', 0, count)).split('\n');
     rest = lines.pop()!;
     yield* lines;
   }
-  throw new NbosError('policy-failed', `an answer exceeds ${MOST_ANSWER_BYTES} bytes`, ANSWERS);
+  throw new NbosError('policy-failed', `an answer exceeds ${MAX_ANSWER_BYTES} bytes`, ANSWERS);
 }
 
 /**

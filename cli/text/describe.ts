@@ -47,16 +47,14 @@ export function descriptionText(d: Description): string {
   return `${lines.join('\n')}\n`;
 }
 
-const MOST_GPU_COUNTS = 6;
+const MAX_GPU_COUNTS = 6;
 
 /**
  * Formats what percentage of the cells request each number of GPUs. Only the most common numbers
  * are listed; the rest are summed in one entry.
  */
 function gpuShareText({ gpuShares }: Description): string {
-  const common = new Set(
-    [...gpuShares].sort((a, b) => b.share - a.share).slice(0, MOST_GPU_COUNTS),
-  );
+  const common = new Set([...gpuShares].sort((a, b) => b.share - a.share).slice(0, MAX_GPU_COUNTS));
   const named = gpuShares.filter((entry) => common.has(entry));
   const parts = named.map(({ gpus, share }) => `${gpus} in ${percent(share)}`);
   const rest = gpuShares.reduce((sum, e) => (common.has(e) ? sum : sum + e.share), 0);

@@ -31,8 +31,8 @@ export function siteConfig(site: Site | undefined, chosen: PartialConfig): Parti
 export function ampleHosts(config: PartialConfig, { shapes }: Trace): PartialConfig {
   const perGpu = (key: 'cpuMillis' | 'memoryMb'): number =>
     shapes.reduce(
-      (most, each) =>
-        Math.max(most, each.gpuMillis && Math.ceil((1000 * each[key]) / each.gpuMillis)),
+      (max, each) =>
+        Math.max(max, each.gpuMillis && Math.ceil((1000 * each[key]) / each.gpuMillis)),
       0,
     );
   const usual = hostTypesOf(resolveConfig(config, { hosts: 1_000_000 }));

@@ -126,7 +126,7 @@ function placeIn(state: State, name: string, ids: readonly number[], chosen: num
 }
 
 /** The fewest hosts that the policy wants, and the most that it would keep. */
-export function askHosts(state: State): readonly [least: number, most: number] | undefined {
+export function askHosts(state: State): readonly [min: number, max: number] | undefined {
   const wanted = state.policy.hosts?.(clusterView(state, state.policy.hosts), state.policyState);
   return typeof wanted === 'number' ? [wanted, wanted] : wanted;
 }

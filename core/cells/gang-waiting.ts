@@ -1,7 +1,7 @@
 import { provisionType } from '../hosts/demand.ts';
 import {
   endExecutionReservations,
-  mostReserved,
+  maxReserved,
   reserveForExecution,
 } from '../hosts/reservations.ts';
 import {
@@ -78,8 +78,8 @@ export function withdrawRivalReservations(state: State, oldest: Execution): void
  * vain.
  */
 export function reserveForGang(state: State, gang: Execution): void {
-  const most = mostReserved(state, gang);
-  if (most === 0) return;
+  const max = maxReserved(state, gang);
+  if (max === 0) return;
   const candidates = state.up
     .map((id) => wholeRoom(gang, state.hosts[id]!))
     .filter(({ gpus }) => gpus > 0);
@@ -94,7 +94,7 @@ export function reserveForGang(state: State, gang: Execution): void {
     .sort((a, b) => b.gpus - a.gpus || busyOf(a) - busyOf(b) || a.host.id - b.host.id);
   for (const room of others) {
     const needed = pack(state, gang, kept)?.length ?? Number.POSITIVE_INFINITY;
-    if (kept.length >= needed + most - 1) return;
+    if (kept.length >= needed + max - 1) return;
     kept.push(room);
     reserveForExecution(state, room.host, gang);
     fact(state, 'keep', room.host.id, gang.session, gang.cell, room.gpus * 1000, '');

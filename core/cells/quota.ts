@@ -39,14 +39,14 @@ export function applyQuotas(state: State): void {
     else setOverQuota(state, execution, false);
   }
   for (const execution of asking.sort(byQuotaOrder)) {
-    const { user, gpuMillis: most } = state.sessions[execution.session]!.quota!;
+    const { user, gpuMillis: max } = state.sessions[execution.session]!.quota!;
     const taken = takenByUser.get(user) ?? 0;
     // Count the cell's GPUs even if it exceeds the quota. Otherwise the user's later, smaller cells
     // could keep overtaking it.
     const wanted = taken + execution.need.gpuMillis;
     takenByUser.set(user, wanted);
     // The user's first cell always passes, even if the quota has since been lowered below its need.
-    setOverQuota(state, execution, taken > 0 && wanted > most);
+    setOverQuota(state, execution, taken > 0 && wanted > max);
   }
 }
 

@@ -3,7 +3,7 @@ import { chooseGpus } from '../gpus/choice.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
-import { mostClaimed } from '../hosts/subscription.ts';
+import { maxClaimed } from '../hosts/subscription.ts';
 import { drainTarget, startMove, whyStuck } from '../kernels/moves.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { allowedGpus } from '../state/gpu-types.ts';
@@ -122,7 +122,7 @@ function migrate(
     need,
     accept,
     claim: session.need.gpuMillis,
-    mostClaimed: mostClaimed(state, session),
+    maxClaimed: maxClaimed(state, session),
   };
   const found = only === null ? state.index.bestFit(query, true) : accept(only) ? only : undefined;
   if (found === undefined) {
@@ -184,7 +184,7 @@ function serveInContainer(
         need: execution.need,
         accept: (candidate) => admitsExecution(state, candidate, session, execution),
         claim: 0,
-        mostClaimed: Number.POSITIVE_INFINITY,
+        maxClaimed: Number.POSITIVE_INFINITY,
       },
       commits: true,
       gpuMillis: execution.need.gpuMillis,

@@ -46,8 +46,8 @@ export function beginTurn(state: State, execution: Execution): void {
   turn.runsSince = now;
   state.contenders?.notRunning.delete(execution);
   const isRescued = turn.urgency <= URGENCY.starved;
-  const leastMs = turn.urgency === URGENCY.interrupted ? TO_STOP_MS : ASK_AGAIN_MS;
-  if (isRescued) turn.protectedUntil = now + Math.max(config.timeSliceMs, leastMs);
+  const minMs = turn.urgency === URGENCY.interrupted ? TO_STOP_MS : ASK_AGAIN_MS;
+  if (isRescued) turn.protectedUntil = now + Math.max(config.timeSliceMs, minMs);
   if (turn.interrupt !== 'none') turn.interrupt = 'served';
   const isAnswered = turn.prompt === 'answered';
   if (isAnswered) delete turn.prompt;
@@ -81,11 +81,18 @@ export function stoodStillMs({ turn }: Execution, now: number): number {
 }
 
 /** Asks the cell's host to suspend it, unless it has more GPU memory than `mostMb`. */
-export function suspend(state: State, execution: Execution, mostMb: number): void {
+export function suspend(state: State, execution: Execution, maxMb: number): void {
   const { slot, ticket, session, cell } = execution;
   execution.state = 'suspending';
   execution.turn!.stoppedAt = state.now;
-  state.effects.push({ kind: 'park-execution', execution: slot, ticket, session, cell, mostMb });
+  state.effects.push({
+    kind: 'park-execution',
+    execution: slot,
+    ticket,
+    session,
+    cell,
+    mostMb: maxMb,
+  });
 }
 
 function asked(state: State, event: { execution: number; ticket: number }, at: Execution['state']) {

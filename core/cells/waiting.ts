@@ -5,7 +5,7 @@ import { couldHold, holdsReplica } from '../hosts/admission.ts';
 import { endNomination, mayProvision, nominate } from '../hosts/demand.ts';
 import {
   endExecutionReservations,
-  mostReserved,
+  maxReserved,
   reserveForExecution,
 } from '../hosts/reservations.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
@@ -115,10 +115,10 @@ export function reserveForOldest(state: State, hosts: readonly number[]): void {
     reserveForGang(state, oldest);
     return;
   }
-  const most = mostReserved(state, oldest);
+  const max = maxReserved(state, oldest);
   for (const id of hosts) {
     const host = state.hosts[id]!;
-    if (oldest.reserved.length >= most) return;
+    if (oldest.reserved.length >= max) return;
     if (host.state !== 'up' || host.reservedFor !== -1 || !couldSuit(state, host, oldest)) continue;
     reserveForExecution(state, host, oldest);
     fact(state, 'keep', id, oldest.session, oldest.cell, oldest.need.gpuMillis, '');

@@ -89,7 +89,7 @@ interface Written {
   readonly meaning: string;
 }
 
-const MOST = 1_000_000_000;
+const MAX = 1_000_000_000;
 
 type OptionOf<W extends Written> = W extends {
   readonly choices: readonly (infer C extends string)[];
@@ -138,6 +138,6 @@ function completed(group: OptionGroup, written: Written): Option {
   if (typeof value === 'boolean') return { type: 'boolean', default: value, ...described };
   if (typeof value === 'string') return { type: 'name', default: value, ...described };
   const type = written.fraction === true ? 'number' : 'integer';
-  const { min = 0, max = MOST } = written;
+  const { min = 0, max = MAX } = written;
   return { type, default: Number(value), min, max, ...described };
 }

@@ -9,10 +9,10 @@ export function editDistance(a: string, b: string): number {
     const next = [row];
     for (let column = 1; column <= b.length; column++) {
       const same = a[row - 1] === b[column - 1] ? 0 : 1;
-      let least = Math.min(last[column]! + 1, next[column - 1]! + 1, last[column - 1]! + same);
+      let min = Math.min(last[column]! + 1, next[column - 1]! + 1, last[column - 1]! + same);
       if (a[row - 1] === b[column - 2] && a[row - 2] === b[column - 1] && row > 1 && column > 1)
-        least = Math.min(least, before[column - 2]! + 1);
-      next.push(least);
+        min = Math.min(min, before[column - 2]! + 1);
+      next.push(min);
     }
     before = last;
     last = next;
@@ -28,14 +28,14 @@ export function nearestWord(word: string, words: Iterable<string>): string | und
   const plain = (text: string): string => text.toLowerCase().replaceAll(/[-_]/g, '');
   const typed = plain(word);
   let nearest: string | undefined;
-  let least = Number.POSITIVE_INFINITY;
+  let min = Number.POSITIVE_INFINITY;
   for (const candidate of words) {
     const target = plain(candidate);
     const opening = typed.length >= 3 && target.startsWith(typed) ? 1 : Number.POSITIVE_INFINITY;
     const distance = Math.min(opening, editDistance(typed, target));
     const limit = Math.max(1, Math.ceil(Math.max(typed.length, target.length) / 3));
-    if (distance <= limit && distance < least) {
-      least = distance;
+    if (distance <= limit && distance < min) {
+      min = distance;
       nearest = candidate;
     }
   }

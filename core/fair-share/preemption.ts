@@ -9,7 +9,7 @@ import { haveSameUser, isJobInLine } from './jobs.ts';
 import { awaitsTurnTimer } from './ranks.ts';
 import { Reservations } from './reservations.ts';
 import { preemptionForMemory } from './shared-gpu.ts';
-import { mostMbOf } from './victims.ts';
+import { maxMbOf } from './victims.ts';
 import { preemptionForWholeGpus } from './whole-gpus.ts';
 
 /** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
@@ -38,16 +38,16 @@ export function makeWay(state: State): void {
     }
     const candidates = shares ? candidatesOfCell(state, cell) : [];
     const isWhole = candidates.length === 0;
-    const least = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
+    const min = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
     const open = candidates.filter(({ host }) => !reservations.hosts.has(host));
     const found = isWhole
-      ? preemptionForWholeGpus(state, cell, reservations.affectedHosts, least)
-      : preemptionForMemory(state, cell, open, reservations.gpus, least);
+      ? preemptionForWholeGpus(state, cell, reservations.affectedHosts, min)
+      : preemptionForMemory(state, cell, open, reservations.gpus, min);
     if (found === undefined || (!found.isDue && wouldOvertake(state, cell, waiting))) continue;
     if (isWhole && !found.isDue) mayAwait = false;
     reservations.add(cell, found, isWhole);
     for (const victim of found.isDue ? found.victims : [])
-      if (victim.state === 'running') suspend(state, victim, mostMbOf(state, victim, cell));
+      if (victim.state === 'running') suspend(state, victim, maxMbOf(state, victim, cell));
   }
   reservations.apply();
 }

@@ -21,10 +21,10 @@ const JOB_EARLY_SHARE = EARLY_SHARE / 2;
  * A user with this many suspended cells cannot jump the queue with a new cell, because suspended
  * cells fill host memory.
  */
-const MOST_SUSPENDED = 2;
+const MAX_SUSPENDED = 2;
 const RANKINGS_PER_SLICE = 8;
-const LEAST_PERIOD_MS = 100;
-const MOST_PERIOD_MS = 5_000;
+const MIN_PERIOD_MS = 100;
+const MAX_PERIOD_MS = 5_000;
 
 export function setShare(state: State, event: UserShared): void {
   const { user, weight, priority, latelyGpuMillis } = event;
@@ -72,8 +72,8 @@ export function rankCells(state: State): void {
     hasJobs ||= turn.isJob === true;
     const pilesUp =
       execution.state !== 'suspended' &&
-      contenders!.cellsOf(share.user) > MOST_SUSPENDED &&
-      ((suspended ??= suspendedByUser(state)).get(share.user) ?? 0) >= MOST_SUSPENDED;
+      contenders!.cellsOf(share.user) > MAX_SUSPENDED &&
+      ((suspended ??= suspendedByUser(state)).get(share.user) ?? 0) >= MAX_SUSPENDED;
     const earlyShare = turn.isJob ? JOB_EARLY_SHARE : EARLY_SHARE;
     const hasCredit = share.early <= earlyShare * dueGpuMillis && !pilesUp;
     turn.urgency = urgencyOf(state, execution, hasCredit);
@@ -128,7 +128,7 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
 export function armTurnTimer(state: State): void {
   if (state.turnTimerArmed || state.queue.size === 0 || state.totals.running === 0) return;
   state.turnTimerArmed = true;
-  const wanted = Math.floor(state.config.timeSliceMs / RANKINGS_PER_SLICE) || MOST_PERIOD_MS;
-  const at = state.now + Math.max(LEAST_PERIOD_MS, Math.min(MOST_PERIOD_MS, wanted));
+  const wanted = Math.floor(state.config.timeSliceMs / RANKINGS_PER_SLICE) || MAX_PERIOD_MS;
+  const at = state.now + Math.max(MIN_PERIOD_MS, Math.min(MAX_PERIOD_MS, wanted));
   state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
 }

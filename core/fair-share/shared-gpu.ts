@@ -1,6 +1,6 @@
 import { planHandover } from '../gpus/handover.ts';
 import { gpuHostOf } from '../gpus/taking.ts';
-import { leastBy } from '../least-by.ts';
+import { minBy } from '../min-by.ts';
 import { type Candidate, cellsOn, claimOf } from '../sharing/candidates.ts';
 import { leaveAt, startAt } from '../sharing/offers.ts';
 import { overflowsAt } from '../sharing/thrashing.ts';
@@ -24,7 +24,7 @@ export function preemptionForMemory(
   claimant: Execution,
   candidates: readonly Candidate[],
   taken: ReadonlyMap<Gpu, Execution>,
-  least: Consent,
+  min: Consent,
 ): Preemption | undefined {
   const overflows = overflowsAt(state, claimant, candidates);
   if (overflows.every((at = 0) => at > state.now)) return undefined;
@@ -34,10 +34,10 @@ export function preemptionForMemory(
     .filter(({ host, gpu, isMove }) => !taken.has(host.gpus[gpu]!) && (mayMove || !isMove))
     .flatMap((candidate) => {
       const { host, gpu, isMove } = candidate;
-      const found = victimsOn(state, claimant, candidate, least);
+      const found = victimsOn(state, claimant, candidate, min);
       return found === undefined ? [] : { host, gpu, isMove, gpus: 1 << gpu, ...found };
     });
-  return leastBy(possible, ({ host, gpu, isMove, victims, isDue }) => [
+  return minBy(possible, ({ host, gpu, isMove, victims, isDue }) => [
     Number(!isDue),
     victims.filter((each) => each.state === 'running').length,
     Number(isMove),
@@ -50,18 +50,18 @@ function victimsOn(
   state: State,
   claimant: Execution,
   candidate: Candidate,
-  least: Consent,
+  min: Consent,
 ): Victims | undefined {
   const { host, gpu } = candidate;
   const running = cellsOn(state, host, gpu).filter(holdsGpus);
   // Without victims, a preemption only serves to take over a reservation.
   const isUnreserved = host.gpus[gpu]!.reservedFor === -1 && host.reservedFor === -1;
-  if (isUnreserved && running.every((each) => verdictFor(state, each, claimant, least) === 'never'))
+  if (isUnreserved && running.every((each) => verdictFor(state, each, claimant, min) === 'never'))
     return undefined;
   const fits = (victims: readonly Execution[]): boolean =>
     running.every((each) => each.claim !== undefined || victims.includes(each)) &&
     fitsWithout(state, claimant, candidate, victims);
-  const found = fewestVictims(state, claimant, running, least, fits);
+  const found = fewestVictims(state, claimant, running, min, fits);
   return isUnreserved && found?.victims.length === 0 ? undefined : found;
 }
 

@@ -115,7 +115,7 @@ function roomMb(state: State, victim: Execution, claimant: Execution): number {
  * The most GPU memory that the running cell `victim` may use and still be suspended. The host
  * applies this limit, because only the host knows the cell's current memory use.
  */
-export function mostMbOf(state: State, victim: Execution, claimant: Execution): number {
+export function maxMbOf(state: State, victim: Execution, claimant: Execution): number {
   const isDue = givesWayAtOnce(victim) || claimant.turn!.urgency === URGENCY.interrupted;
   return Math.min(roomMb(state, victim, claimant), isDue ? Infinity : worthMb(state, victim));
 }
@@ -133,14 +133,14 @@ export function verdictFor(
   state: State,
   victim: Execution,
   claimant: Execution,
-  least: Consent,
+  min: Consent,
 ): Verdict {
   const verdict = verdictOn(state, victim, claimant);
-  if (least === 'now' && verdict !== 'now') return 'never';
+  if (min === 'now' && verdict !== 'now') return 'never';
   // The running cell cannot be suspended. A cell that has waited beyond `starvationMs` may still
   // reserve the host, and wait there until the running cell ends.
   if (verdict === 'never' || !hasRoom(state, victim, claimant))
-    return claimant.turn!.urgency === URGENCY.starved && least === 'later' ? 'later' : 'never';
+    return claimant.turn!.urgency === URGENCY.starved && min === 'later' ? 'later' : 'never';
   // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be
   // suspended, so a cell that it preempts would wait until it ends. Allow that only if the running
   // cell is background work or an idle shell, or the waiting cell is starving.
@@ -180,14 +180,14 @@ export function fewestVictims(
   state: State,
   claimant: Execution,
   cells: readonly Execution[],
-  least: Consent,
+  min: Consent,
   fitsWithout: (victims: readonly Execution[]) => boolean,
 ): Victims | undefined {
   const willing: Execution[] = [];
   const due: Execution[] = [];
   for (const each of cells) {
     if (!holdsGpus(each)) continue;
-    const verdict = verdictFor(state, each, claimant, least);
+    const verdict = verdictFor(state, each, claimant, min);
     if (verdict !== 'never') willing.push(each);
     if (verdict === 'now') due.push(each);
   }

@@ -58,13 +58,13 @@ export function preemptionForWholeGpus(
   state: State,
   claimant: Execution,
   taken: ReadonlySet<Host>,
-  least: Consent,
+  min: Consent,
 ): Preemption | undefined {
   const best = (claimant.state === 'suspended' ? optionToResume : bestOption)(
     state,
     claimant,
     taken,
-    least,
+    min,
   );
   if (best === undefined) return undefined;
   const { host, cards, victims, isDue } = best;
@@ -126,16 +126,11 @@ function optionToResume(
   state: State,
   claimant: Execution,
   taken: ReadonlySet<Host>,
-  least: Consent,
+  min: Consent,
 ): Option | undefined {
   const host = state.hosts[claimant.ranOn]!;
   if (!isOpen(host) || taken.has(host)) return undefined;
-  return optionAt(
-    state,
-    claimant,
-    { host, cards: gpusToResume(state, claimant), effort: 0 },
-    least,
-  );
+  return optionAt(state, claimant, { host, cards: gpusToResume(state, claimant), effort: 0 }, min);
 }
 
 /** The cheapest option on a host that is not `taken`, for a cell that is not suspended. */
@@ -143,15 +138,15 @@ function bestOption(
   state: State,
   claimant: Execution,
   taken: ReadonlySet<Host>,
-  least: Consent,
+  min: Consent,
 ): Option | undefined {
   let best: { option: Option; cost: number[] } | undefined;
   const couldWin = (host: Host, effort: Target['effort']): boolean =>
-    !(best?.option.isDue && leastHarmAt(state, claimant, host, effort) > best.cost[HARM]!) &&
+    !(best?.option.isDue && minHarmAt(state, claimant, host, effort) > best.cost[HARM]!) &&
     isOpen(host) &&
     !taken.has(host);
   const consider = (target: Target): void => {
-    const option = optionAt(state, claimant, target, best?.option.isDue ? 'now' : least);
+    const option = optionAt(state, claimant, target, best?.option.isDue ? 'now' : min);
     if (option === undefined) return;
     const cost = costOf(state, option);
     const at = cost.findIndex((each, index) => each !== best?.cost[index]);
@@ -174,16 +169,16 @@ function bestOption(
  * one of them must go, and together they must free the GPUs that the claimant lacks. It lets
  * `bestOption` skip most hosts without working out which cells to suspend.
  */
-function leastHarmAt(state: State, { need }: Execution, host: Host, effort: number): number {
+function minHarmAt(state: State, { need }: Execution, host: Host, effort: number): number {
   const lacking = need.gpuMillis - host.idle.gpuMillis - 1000 * countBits(host.heldDevices);
   if (lacking <= 0) return 0;
-  let least = Number.POSITIVE_INFINITY;
+  let min = Number.POSITIVE_INFINITY;
   for (const each of state.runs!.on(host.id)) {
     if (!holdsGpus(each)) continue;
     const harm = givesWayAtOnce(each) ? 0 : harmOf(state, each);
-    least = Math.min(least, Math.max(harm, (harm * lacking) / each.need.gpuMillis));
+    min = Math.min(min, Math.max(harm, (harm * lacking) / each.need.gpuMillis));
   }
-  return least * (1 + effort / 2);
+  return min * (1 + effort / 2);
 }
 
 /** Index, in the array that `costOf` returns, of the estimated time loss of the suspended cells. */
@@ -197,10 +192,7 @@ function costOf(state: State, option: Option): number[] {
   const { host, victims, isDue, effort } = option;
   const ordinary = victims.filter((each) => !givesWayAtOnce(each));
   const gpuMillis = ordinary.reduce((sum, { need }) => sum + need.gpuMillis, 0);
-  const standing = ordinary.reduce(
-    (least, each) => Math.min(least, standingOf(state, each)),
-    1e300,
-  );
+  const standing = ordinary.reduce((min, each) => Math.min(min, standingOf(state, each)), 1e300);
   const harm = ordinary.reduce((sum, each) => sum + harmOf(state, each), 0);
   const isCrowded = awaitedGpus(state, host) !== 0;
   return [
@@ -228,7 +220,7 @@ function optionAt(
   state: State,
   claimant: Execution,
   target: Target,
-  least: Consent,
+  min: Consent,
 ): Option | undefined {
   const allowed =
     claimant.state === 'suspended' ? ANY_GPU : allowedGpus(state, target.host, claimant);
@@ -237,13 +229,13 @@ function optionAt(
   // The usual case for a suspended cell: the cell that has one of its GPUs may keep it.
   for (const each of runs) {
     if ((each.devices & target.cards) === 0 || !holdsGpus(each)) continue;
-    if (verdictFor(state, each, claimant, least) === 'never') return undefined;
+    if (verdictFor(state, each, claimant, min) === 'never') return undefined;
   }
   const found = fewestVictims(
     state,
     claimant,
     runs,
-    least,
+    min,
     (victims) =>
       fitsWithout(claimant, target, victims) &&
       (allowed === ANY_GPU ||
@@ -290,11 +282,11 @@ function fitsWithout(
 ) {
   const { need } = claimant;
   const held = 1000 * countBits(host.heldDevices);
-  const most = victims.reduce(
+  const max = victims.reduce(
     (sum, each) => sum + (each.claim ? 1000 : each.need.gpuMillis),
     host.idle.gpuMillis + held,
   );
-  if (most < need.gpuMillis) return false;
+  if (max < need.gpuMillis) return false;
   const left = leftWithout(claimant, host, victims);
   left.freeDevices &= ~stuckGpus;
   if (!fitsIn(need, left.idle)) return false;

@@ -59,7 +59,7 @@ export interface Demand {
   /** idle neighbours are ended for this much, and running ones are waited for */
   readonly neededMb: number;
   /** the cell waits for this much even where idle neighbours that cannot give way have it */
-  readonly leastMb: number;
+  readonly minMb: number;
 }
 
 function demandOf(
@@ -70,9 +70,9 @@ function demandOf(
 ): Demand {
   const wantedMb = needMb + spareMb || -Infinity;
   // A resident process never waits for idle ones, because two could wait for each other.
-  if (occupies(own, gpu)) return { wantedMb, neededMb: needMb || -Infinity, leastMb: -Infinity };
-  const leastMb = own.state === 'parked' ? own.keptMb : Math.max(needMb, contextMbOf(gpus[gpu]!));
-  return { wantedMb: Math.max(wantedMb, leastMb), neededMb: Math.max(needMb, leastMb), leastMb };
+  if (occupies(own, gpu)) return { wantedMb, neededMb: needMb || -Infinity, minMb: -Infinity };
+  const minMb = own.state === 'parked' ? own.keptMb : Math.max(needMb, contextMbOf(gpus[gpu]!));
+  return { wantedMb: Math.max(wantedMb, minMb), neededMb: Math.max(needMb, minMb), minMb };
 }
 
 export interface Handover<P> {
@@ -159,12 +159,7 @@ class Plan<P extends GpuProcess> {
 
   makeRoom(gpu: number, claim: MemoryClaim): void {
     const host = this.#host;
-    const { wantedMb, neededMb, leastMb } = (host.demandOf ?? demandOf)(
-      host,
-      this.#own,
-      gpu,
-      claim,
-    );
+    const { wantedMb, neededMb, minMb } = (host.demandOf ?? demandOf)(host, this.#own, gpu, claim);
     let freeMb = roomMb(host, gpu, this.#own);
     if (freeMb >= wantedMb) return;
     const others = this.#remainingOn(gpu).sort(host.order ?? shared.giveWay);
@@ -181,7 +176,7 @@ class Plan<P extends GpuProcess> {
     this.isShort = true;
     // A cell that is alone on the GPU starts anyway: waiting frees no memory of outside programs.
     const staying = this.#remainingOn(gpu).filter((each) => occupiedMb(each) > 0);
-    if (freeMb < leastMb || staying.some((each) => each.claim !== undefined))
+    if (freeMb < minMb || staying.some((each) => each.claim !== undefined))
       this.blockers.push(...staying);
   }
 

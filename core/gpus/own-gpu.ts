@@ -150,10 +150,10 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
   // No other process can run the cell before the state is saved, so waiting that long is free.
   const isEstimated = config.ownCardWaitMs === -1;
   const freeMs = isEstimated ? untilSavedMs(state, proc, since) : 0;
-  const mostMs = isEstimated
+  const maxMs = isEstimated
     ? freeMs + savedMs(state, session, execution, proc)
     : config.ownCardWaitMs;
-  const usualMs = isTakenForLong(state, host, proc, since - mostMs) ? freeMs : mostMs;
+  const usualMs = isTakenForLong(state, host, proc, since - maxMs) ? freeMs : maxMs;
   // Wait to preempt the cell on this process's GPUs only if no host has room. A suspended cell
   // cannot move to idle GPUs, whereas this cell can.
   const claimsOwn = state.isFairShare && !state.index.mayFit(execution.need);

@@ -39,7 +39,7 @@ export function demandByPeak(
   const neededMb = claim.needMb || MIN_UNKNOWN_SHARE * gpus[gpu]!.memoryMb;
   const spareMb = Math.max(claim.spareMb, ...others.map((each) => each.claim?.spareMb ?? 0));
   const wantedMb = Math.max(neededMb, claim.needMb + spareMb);
-  return { wantedMb, neededMb, leastMb: occupies(own, gpu) ? -Infinity : neededMb };
+  return { wantedMb, neededMb, minMb: occupies(own, gpu) ? -Infinity : neededMb };
 }
 
 /** See `MemoryRules`. */

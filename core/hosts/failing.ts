@@ -8,7 +8,7 @@ import type { State } from '../state/state.ts';
 
 const FAILURES_IN_A_ROW = 3;
 const FIRST_BACKOFF_MS = 10_000;
-const MOST_BACKOFF_MS = 160_000;
+const MAX_BACKOFF_MS = 160_000;
 
 export function failsToStart({ failedStarts }: Host): boolean {
   return failedStarts !== undefined && failedStarts.count >= FAILURES_IN_A_ROW;
@@ -42,6 +42,6 @@ export function countFailedStart(state: State, host: Host): void {
   if (!failsToStart(host) || state.now < failed.retryAt) return;
   const hosts = state.up.map((id) => state.hosts[id]!);
   failed.healthyHosts = hosts.filter((each) => !each.isSuspect && !failsToStart(each)).length;
-  failed.retryAt = state.now + backoffMs(FIRST_BACKOFF_MS, failed.backoffs++, MOST_BACKOFF_MS);
+  failed.retryAt = state.now + backoffMs(FIRST_BACKOFF_MS, failed.backoffs++, MAX_BACKOFF_MS);
   state.effects.push({ kind: 'set-timer', timer: 'host-retry', key: host.id, at: failed.retryAt });
 }

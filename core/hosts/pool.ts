@@ -43,9 +43,9 @@ export function fillPools(state: State): void {
 function fillCluster(state: State): void {
   let lack = clusterTarget(state) - clusterPooled(state);
   while (lack-- > 0) {
-    const least = leastPooledHost(state);
-    if (least === undefined) return;
-    startPoolContainer(state, least);
+    const min = leastPooledHost(state);
+    if (min === undefined) return;
+    startPoolContainer(state, min);
   }
 }
 
@@ -56,14 +56,14 @@ function clusterPooled(state: State): number {
 }
 
 function leastPooledHost(state: State): Host | undefined {
-  let least: Host | undefined;
+  let min: Host | undefined;
   for (const id of state.up) {
     const host = state.hosts[id]!;
     if (host.isSuspect || pooled(state, host) >= perHost(state.config.prewarmMaxPerHost, host))
       continue;
-    if (least === undefined || pooled(state, host) < pooled(state, least)) least = host;
+    if (min === undefined || pooled(state, host) < pooled(state, min)) min = host;
   }
-  return least;
+  return min;
 }
 
 /** How many containers a cluster-wide pool should hold now. */

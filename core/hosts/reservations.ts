@@ -16,7 +16,7 @@ const PERIODS = 12;
  * reserve, so that a host that is busy for days cannot block it. The number grows logarithmically,
  * because reserved GPUs stand idle.
  */
-export function mostReserved(
+export function maxReserved(
   state: State,
   first: { readonly waitingSince: number; firstSince: number },
 ): number {

@@ -44,7 +44,7 @@ export function exceedsLimit(state: State, host: Host, session: Session): boolea
  * The highest allowed ratio of the GPUs that a host's replicas request to the GPUs that the host
  * has, when placing a replica of this session. Infinity while the limit is waived for the session.
  */
-export function mostClaimed(state: State, session: Session): number {
+export function maxClaimed(state: State, session: Session): number {
   if (isOverLimit(state, session)) return Number.POSITIVE_INFINITY;
   return state.scaling.limit * state.config.replicas;
 }

@@ -3,7 +3,7 @@ import type { MoveRequested } from '../events.ts';
 import { admitsReplica } from '../hosts/admission.ts';
 import { stopContainer } from '../hosts/containers.ts';
 import { cancelDrain } from '../hosts/lifecycle.ts';
-import { mostClaimed } from '../hosts/subscription.ts';
+import { maxClaimed } from '../hosts/subscription.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { subscribe, unsubscribe } from '../state/ledger.ts';
@@ -144,7 +144,7 @@ export function drainTarget(
   const accept = (host: Host) =>
     host.id !== from.id && admitsReplica(state, host, session) && suits?.(host) !== false;
   const claim = session.need.gpuMillis;
-  const query = { need: null, accept, claim, mostClaimed: mostClaimed(state, session) };
+  const query = { need: null, accept, claim, maxClaimed: maxClaimed(state, session) };
   return (
     askTarget(state, session, 'drain', accept) ??
     state.index.find(state.orders['least-subscribed'], query)

@@ -5,9 +5,9 @@ import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { askForHosts, endNomination, nominate } from '../hosts/demand.ts';
 import { obtainContainer } from '../hosts/pool.ts';
-import { mostReserved, reserveForSession } from '../hosts/reservations.ts';
+import { maxReserved, reserveForSession } from '../hosts/reservations.ts';
 import { mayKeepReplicas, rentsForStandbys } from '../hosts/site.ts';
-import { isOverLimit, mostClaimed } from '../hosts/subscription.ts';
+import { isOverLimit, maxClaimed } from '../hosts/subscription.ts';
 import type { Reason } from '../reasons.ts';
 import type { Host } from '../state/host.ts';
 import { takeMarks } from '../state/marks.ts';
@@ -150,10 +150,10 @@ function reserveForOldest(state: State): void {
   const session = state.sessions[state.placementQueue[0]!]!;
   let lacking = 0;
   for (const replica of session.replicas) if (replica.state === 'missing') lacking++;
-  const most = lacking * mostReserved(state, session);
+  const max = lacking * maxReserved(state, session);
   for (const id of state.marks.hosts) {
     const host = state.hosts[id]!;
-    if (session.reserved.length >= most) return;
+    if (session.reserved.length >= max) return;
     if (host.reservedForSession === -1 && couldHold(state, host, session))
       reserveForSession(host, session);
   }
@@ -232,7 +232,7 @@ function placementFor(
       need: state.reserves ? session.need : null,
       accept,
       claim: session.need.gpuMillis,
-      mostClaimed: state.reserves ? Number.POSITIVE_INFINITY : mostClaimed(state, session),
+      maxClaimed: state.reserves ? Number.POSITIVE_INFINITY : maxClaimed(state, session),
     },
     commits: state.reserves,
     gpuMillis: session.need.gpuMillis,

@@ -9,7 +9,7 @@ import { leaveHost, markActive } from './kernel.ts';
 /** Handles the start, recovery and loss of replicas that have been placed on hosts. */
 
 /** The backoff after failed starts on one host doubles at most this many times. */
-const MOST_DOUBLINGS = 6;
+const MAX_DOUBLINGS = 6;
 
 /** The container of a replica that is not part of a migration has started. */
 export function replicaStarted(state: State, session: Session, container: Container): void {
@@ -84,7 +84,7 @@ export function startFailed(state: State, session: Session, host: number): void 
     avoided = { host, failures: 0, until: 0 };
     session.avoided.push(avoided);
   }
-  const doublings = Math.min(avoided.failures, MOST_DOUBLINGS);
+  const doublings = Math.min(avoided.failures, MAX_DOUBLINGS);
   avoided.until = state.now + backoffMs(state.config.startBackOffMs, doublings);
   avoided.failures++;
   state.effects.push({ kind: 'set-timer', timer: 'retry', key: session.id, at: avoided.until });

@@ -37,7 +37,7 @@ function hostsFor(state: State, factor: number): number {
   const busy = Math.ceil(state.totals.usedHostGpuMillis / gpuMillis);
   return idle === 0
     ? byLoad
-    : Math.max(Math.min(byLoad, mostUseful(state, gpuMillis) + idle), busy + idle);
+    : Math.max(Math.min(byLoad, maxUseful(state, gpuMillis) + idle), busy + idle);
 }
 
 /**
@@ -57,7 +57,7 @@ function awaitsSeveralHosts(state: State): boolean {
  * The hosts on which every open notebook could have its GPUs at once. Further hosts would be of no
  * use to these notebooks, so they are kept only if `loadBufferHosts` asks for them.
  */
-function mostUseful(state: State, hostGpuMillis: number): number {
+function maxUseful(state: State, hostGpuMillis: number): number {
   const { config, policy, totals } = state;
   if (policy.commit !== 'execution' || config.loadBufferHosts !== -1 || !isRevised(config))
     return Number.POSITIVE_INFINITY;
@@ -82,8 +82,8 @@ function target(state: State): number {
  * for `scaleInFactor` times the load plus a buffer. Never below the cluster's minimum.
  */
 function upperLimit(state: State): number {
-  const most = state.scaling.wanted?.[1] ?? hostsFor(state, state.config.scaleInFactor);
-  return Math.max(state.bounds.min, most);
+  const max = state.scaling.wanted?.[1] ?? hostsFor(state, state.config.scaleInFactor);
+  return Math.max(state.bounds.min, max);
 }
 
 function active(state: State): number {
@@ -176,14 +176,14 @@ function scaleIn(state: State): void {
  * The autoscaler considers at most this many hosts for release at a time, those with fewest
  * replicas.
  */
-const MOST_TRIED = 16;
+const MAX_TRIED = 16;
 
 /** The hosts that may be released: those with fewest replicas first, then by id. */
 function emptiest(state: State): readonly Host[] {
   const found: Host[] = [];
   for (const id of state.up) {
     const host = state.hosts[id]!;
-    const last = found.length === MOST_TRIED ? found[MOST_TRIED - 1]! : undefined;
+    const last = found.length === MAX_TRIED ? found[MAX_TRIED - 1]! : undefined;
     if (last !== undefined && !comesBefore(host, last)) continue;
     if (!mayBeReleased(state, host)) continue;
     if (last !== undefined) found.pop();

@@ -9,7 +9,7 @@ const CLASSES = [1000, 2000, 4000, 8000] as const;
 
 /** The pool, 1 to 4, of an execution that needs `gpuMillis`. */
 function poolClassOf(gpuMillis: number): number {
-  const at = CLASSES.findIndex((most) => gpuMillis <= most);
+  const at = CLASSES.findIndex((max) => gpuMillis <= max);
   return at === -1 ? CLASSES.length : at + 1;
 }
 

@@ -54,7 +54,7 @@ const GAIN = 0.3;
 /**
  * Bound, in either direction, on the learnt adjustment to the logarithm of an idle host's price.
  */
-const MOST_LOG_PRICE = 4;
+const MAX_LOG_PRICE = 4;
 /**
  * Standbys are moved in advance only for notebooks whose next cell is expected within this time.
  */
@@ -166,13 +166,13 @@ function best<H extends HostView>(
   isAdmitted?: (host: number) => boolean,
 ): H | undefined {
   let found: H | undefined;
-  let least = 0;
+  let min = 0;
   for (const host of hosts) {
     const own = rank(host);
-    if (found !== undefined && !(own < least)) continue;
+    if (found !== undefined && !(own < min)) continue;
     if (isAdmitted?.(host.id) === false) continue;
     found = host;
-    least = own;
+    min = own;
   }
   return found;
 }
@@ -341,14 +341,14 @@ function cohortsByRate(cohorts: readonly Cohort[], learnt: Learnt): [number, Coh
 function hostToLeave(notebook: NotebookView, all: readonly HostView[], ids: readonly number[]) {
   const { gpuMillis, executor, hosts } = notebook;
   let found = -1;
-  let least = Number.POSITIVE_INFINITY;
+  let min = Number.POSITIVE_INFINITY;
   for (const id of hosts) {
     const at = id === executor ? -1 : ids.indexOf(id);
     if (at === -1 || all[at]!.state !== 'up') continue;
     const rank = all[at]!.idleGpuMillis >= gpuMillis ? LAST : -all[at]!.subscriptionRatio;
-    if (rank > least || (rank === least && at > found)) continue;
+    if (rank > min || (rank === min && at > found)) continue;
     found = at;
-    least = rank;
+    min = rank;
   }
   return ids[found];
 }
@@ -446,7 +446,7 @@ export const ahead = {
     const gain = GAIN / Math.sqrt(learnt.slowness ?? 1);
     const moved = learnt.logPrice + gain * (LATE_SHARE - Number(isLate));
     // Clamp the price of idle hosts, because more hosts cannot prevent every late cell.
-    learnt.logPrice = Math.max(-MOST_LOG_PRICE, Math.min(MOST_LOG_PRICE, moved));
+    learnt.logPrice = Math.max(-MAX_LOG_PRICE, Math.min(MAX_LOG_PRICE, moved));
   },
 
   executor: (candidates, _cell, { nowMs, options }) => {

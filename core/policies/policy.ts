@@ -160,7 +160,7 @@ export interface PolicyParts {
   readonly hosts?: (
     view: ClusterView,
     state: PolicyState,
-  ) => number | readonly [least: number, most: number];
+  ) => number | readonly [min: number, max: number];
   /** Called for each completed cell. */
   readonly onCell?: (cell: CellOutcome, state: PolicyState, options: PolicyOptions) => void;
   /**

@@ -1,6 +1,6 @@
 // The policy `fair` with shared GPUs: cells run side by side while their memory fits, and take
 // turns only when it does not.
-import { leastBy } from '../least-by.ts';
+import { minBy } from '../min-by.ts';
 import { fair } from './fair.ts';
 import type { GpuOffer, GpuRequest, Policy, ProcessView } from './policy.ts';
 
@@ -52,7 +52,7 @@ function best(offers: readonly GpuOffer[], cell: GpuRequest): GpuOffer | undefin
     (each.isSmall || cell.neededMb === 0) &&
     roomyMb > 0 &&
     each.likelyFreeMb + (isTight ? yieldingMb(each) : 0) < roomyMb;
-  return leastBy(offers, (each) => [
+  return minBy(offers, (each) => [
     Number(cell.prefersLast && !each.isLast),
     Number(each.ends > 0),
     Number(isCramped(each)),

@@ -170,10 +170,10 @@ function isSnapshot(value: unknown): value is Snapshot {
 }
 
 /** Upper limit for indexes and terms, well below where increments lose precision. */
-const MOST = 2 ** 52;
+const MAX = 2 ** 52;
 
 function isIndex(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) < MOST;
+  return Number.isSafeInteger(value) && (value as number) >= 0 && (value as number) < MAX;
 }
 
 function isMemberId(value: unknown): boolean {

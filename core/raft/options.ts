@@ -101,8 +101,8 @@ export function limitsOf(options: RaftOptions): RaftLimits {
     if (given !== undefined) Object.assign(limits, { [name]: given });
     const value = limits[name];
     if (typeof value === 'boolean') continue;
-    const least = name === 'restAfterTicks' || name === 'promoteLag' ? 0 : 1;
-    if (!Number.isSafeInteger(value) || value < least) refuse(name, `${least} or more`, value);
+    const min = name === 'restAfterTicks' || name === 'promoteLag' ? 0 : 1;
+    if (!Number.isSafeInteger(value) || value < min) refuse(name, `${min} or more`, value);
   }
   if (!Number.isSafeInteger(options.id) || options.id < 1) refuse('id', '1 or more', options.id);
   if (limits.heartbeatTicks >= limits.electionTicks)

@@ -64,10 +64,10 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
   }
   const rules = memoryRules(state);
   const use = gpuUseOf(session);
-  const largestMb = candidates.reduce((most, each) => Math.max(most, sizeMb(each)), 0);
+  const largestMb = candidates.reduce((max, each) => Math.max(max, sizeMb(each)), 0);
   const wantsLargest = rules.wantsLargest(state, use, cell);
-  const leastMb = wantsLargest ? largestMb : Math.min(rules.sizeMb(use), largestMb);
-  return candidates.filter((each) => sizeMb(each) >= leastMb);
+  const minMb = wantsLargest ? largestMb : Math.min(rules.sizeMb(use), largestMb);
+  return candidates.filter((each) => sizeMb(each) >= minMb);
 }
 
 /** The memory that the cell gets if it starts there. */

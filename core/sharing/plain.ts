@@ -1,6 +1,6 @@
 import { roomMb } from '../gpus/handover.ts';
 import { endProcess } from '../gpus/processes.ts';
-import { leastBy } from '../least-by.ts';
+import { minBy } from '../min-by.ts';
 import type { Execution } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
@@ -25,7 +25,7 @@ export function plainOffer(
   const homes = candidates.filter((each) => !each.isMove && isUsable(each));
   const usable =
     homes.length > 0 ? homes : candidates.filter((each) => each.isMove && isUsable(each));
-  const candidate = leastBy(usable, (each) => [-freeMb(each), each.host.gpus[each.gpu]!.cells]);
+  const candidate = minBy(usable, (each) => [-freeMb(each), each.host.gpus[each.gpu]!.cells]);
   return (
     candidate && {
       candidate,

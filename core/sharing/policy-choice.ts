@@ -2,7 +2,7 @@ import { askGpu } from '../asking/choices.ts';
 import { isSmallGpu } from '../gpus/choice.ts';
 import type { StepKind } from '../gpus/handover.ts';
 import { gpuView, loadOf } from '../gpus/views.ts';
-import { leastBy } from '../least-by.ts';
+import { minBy } from '../min-by.ts';
 import { LONG_CELL_MS, shared } from '../policies/shared.ts';
 import type { GpuOffer, GpuRequest } from '../policies/views.ts';
 import type { Execution } from '../state/execution.ts';
@@ -41,7 +41,7 @@ export function chosenOffer(
   if (due !== undefined) return { ...due, readyAt: state.now };
   const offers = offersFor(state, cell, candidates);
   const ready = offers.filter(({ readyAt }) => readyAt <= state.now);
-  if (ready.length === 0) return leastBy(offers, ({ readyAt }) => [readyAt]);
+  if (ready.length === 0) return minBy(offers, ({ readyAt }) => [readyAt]);
   if (cell.state === 'suspended' || (ready.length === 1 && hasBuiltInChoice(state)))
     return ready[0];
   const views = ready.map((each) => offerView(state, cell, each));

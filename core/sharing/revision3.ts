@@ -1,4 +1,4 @@
-import { leastBy } from '../least-by.ts';
+import { minBy } from '../min-by.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import { gpuUseOf } from '../state/session.ts';
@@ -42,7 +42,7 @@ export function offerOfRevision3(
 
 function firstOf(state: State, cell: Execution, offers: readonly Offer[]): Offer | undefined {
   const { lastReplica, stays } = state.sessions[cell.session]!;
-  return leastBy(offers, ({ candidate, readyAt, endsOthers }) => [
+  return minBy(offers, ({ candidate, readyAt, endsOthers }) => [
     readyAt,
     Number(stays === 'sticky' && candidate.replica !== lastReplica),
     Number(endsOthers),

@@ -19,7 +19,7 @@ const MB_PER_UNIT: Readonly<Record<string, number>> = { g: 953, gb: 953, gib: 10
 type Gpus = Pick<HostType, 'gpuModels' | 'gpuSizesMb' | 'gpuLabel'>;
 
 /** The memory that a word such as `40GB` asks for; undefined for other words. */
-function leastMbOf(word: string): number | undefined {
+function minMbOf(word: string): number | undefined {
   const [, amount, unit] = SIZE.exec(word) ?? [];
   return unit === undefined ? undefined : Number(amount) * MB_PER_UNIT[unit.toLowerCase()]!;
 }
@@ -53,8 +53,8 @@ export function matchingGpus(gpus: Gpus, gpuType: string): number {
   let matching = 0;
   for (const [gpu, model] of gpuModels.entries()) {
     const holds = (word: string): boolean => {
-      const leastMb = leastMbOf(word);
-      return isNamed(model, word) || (gpuSizesMb[gpu] ?? 0) >= (leastMb ?? Infinity);
+      const minMb = minMbOf(word);
+      return isNamed(model, word) || (gpuSizesMb[gpu] ?? 0) >= (minMb ?? Infinity);
     };
     if (words.every(holds)) matching |= 1 << gpu;
   }
@@ -112,7 +112,7 @@ export function gpuTypeText(gpuType: string): string {
   const words = [...new Set(withJoinedSizes(gpuType).split(' '))];
   const name = words.filter((word) => !SIZE.test(word)).join(' ');
   const sizes = words.filter((word) => SIZE.test(word));
-  const [largest = ''] = sizes.sort((a, b) => leastMbOf(b)! - leastMbOf(a)!);
+  const [largest = ''] = sizes.sort((a, b) => minMbOf(b)! - minMbOf(a)!);
   const [, amount, unit = ''] = SIZE.exec(largest) ?? [];
   const gb = /^m/i.test(unit) ? (Number(amount) / 1024).toFixed(1) : amount;
   return [name && `of type ${name}`, gb && `with at least ${gb} GB`].filter(Boolean).join(' ');

@@ -19,7 +19,7 @@ export interface HostQuery {
    * highest allowed ratio of the GPUs that a host's replicas request, including the new replica's
    * `claim`, to the GPUs that the host has
    */
-  readonly mostClaimed: number;
+  readonly maxClaimed: number;
 }
 
 /**
@@ -34,7 +34,7 @@ const IDLE_VRAM = 3;
  * Offsets of the fewest subscribed GPUs and the most total GPUs among the hosts below a tree node.
  * Their quotient is a lower bound on those hosts' subscription ratios.
  */
-const LEAST_SUBSCRIBED = 4;
+const MIN_SUBSCRIBED = 4;
 const LARGEST_SPEC = 5;
 const BOUNDS = 6;
 
@@ -173,8 +173,8 @@ export class HostIndex {
   }
 
   private searchLevels(query: HostQuery, warm: boolean | undefined): Host | undefined {
-    const least = query.need === null ? 0 : levelOf(query.need.gpuMillis);
-    for (let levels = this.levelsOf(1, warm) & (-1 << least); levels !== 0; levels &= levels - 1) {
+    const min = query.need === null ? 0 : levelOf(query.need.gpuMillis);
+    for (let levels = this.levelsOf(1, warm) & (-1 << min); levels !== 0; levels &= levels - 1) {
       const lowest = TOP_LEVEL - Math.clz32(levels & -levels);
       const found = this.searchLevel(query, lowest, warm, 1, undefined);
       if (found !== undefined) return found;
@@ -232,11 +232,11 @@ export class HostIndex {
   private mayHold(node: number, query: HostQuery): boolean {
     if (query.need !== null && !this.covers(node, query.need)) return false;
     // Return early: Infinity * 0 below would reject hosts without GPUs.
-    if (query.mostClaimed === Number.POSITIVE_INFINITY) return true;
+    if (query.maxClaimed === Number.POSITIVE_INFINITY) return true;
     const at = node * BOUNDS;
-    const claimed = this.bounds[at + LEAST_SUBSCRIBED]! + query.claim;
+    const claimed = this.bounds[at + MIN_SUBSCRIBED]! + query.claim;
     // Rounded up, so that a rounding error cannot hide a host that `accept` would take.
-    return claimed <= query.mostClaimed * this.bounds[at + LARGEST_SPEC]! * (1 + 1e-9);
+    return claimed <= query.maxClaimed * this.bounds[at + LARGEST_SPEC]! * (1 + 1e-9);
   }
 
   private covers(node: number, need: Readonly<ResourceVector>): boolean {
@@ -294,7 +294,7 @@ export class HostIndex {
     bounds[at + IDLE_CPU] = idle.cpuMillis;
     bounds[at + IDLE_MEMORY] = idle.memoryMb;
     bounds[at + IDLE_VRAM] = idle.vramMb;
-    bounds[at + LEAST_SUBSCRIBED] = host?.subscribed.gpuMillis ?? Number.POSITIVE_INFINITY;
+    bounds[at + MIN_SUBSCRIBED] = host?.subscribed.gpuMillis ?? Number.POSITIVE_INFINITY;
     bounds[at + LARGEST_SPEC] = host?.spec.gpuMillis ?? 0;
     const level = host === undefined ? 0 : 1 << levelOf(idle.gpuMillis);
     const warm = host !== undefined && host.pool.length > 0;
@@ -313,7 +313,7 @@ export class HostIndex {
     for (let bound = 0; bound < BOUNDS; bound++) {
       const a = bounds[left * BOUNDS + bound]!;
       const b = bounds[(left + 1) * BOUNDS + bound]!;
-      const value = bound === LEAST_SUBSCRIBED ? Math.min(a, b) : Math.max(a, b);
+      const value = bound === MIN_SUBSCRIBED ? Math.min(a, b) : Math.max(a, b);
       if (value === bounds[node * BOUNDS + bound]) continue;
       bounds[node * BOUNDS + bound] = value;
       differs = true;

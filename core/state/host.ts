@@ -224,14 +224,14 @@ export function devicesServe(host: Allocations, gpuMillis: number): boolean {
  */
 function bestSharedDevice(host: Allocations, gpuMillis: number): number {
   let best = -1;
-  let most = 0;
+  let max = 0;
   for (let device = 0; device < host.sharedMillis.length; device++) {
     const used = host.sharedMillis[device]!;
     if (used === 0 || used + gpuMillis > 1000) continue;
     if ((host.excludedDevices & (1 << device)) !== 0) continue;
-    if (used > most) {
+    if (used > max) {
       best = device;
-      most = used;
+      max = used;
     }
   }
   return best;

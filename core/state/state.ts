@@ -48,7 +48,7 @@ export interface Scaling {
   /** true if some host has been empty for `emptyHostHoldMs` and still awaits its release */
   keptEmpty: boolean;
   /** the range of host counts that the policy last asked for; null if it has no preference */
-  wanted: readonly [least: number, most: number] | null;
+  wanted: readonly [min: number, max: number] | null;
 }
 
 /**

@@ -19,7 +19,7 @@ export interface Crowd {
 
 export interface Capacity {
   /** the largest group size up to which all sizes met the limits; 0 for none */
-  readonly most: number;
+  readonly max: number;
   /** the smallest group size that exceeded the limit on errors or lost time; Infinity for none */
   readonly tooMany: number;
 }
@@ -28,12 +28,12 @@ export function capacityOf(crowds: readonly Crowd[], policy: string): Capacity {
   const own = crowds.filter((each) => each.policy === policy);
   const tooMany = Math.min(...own.filter((each) => !isCarried(each)).map(({ users }) => users));
   const fewer = own.map(({ users }) => users).filter((users) => users < tooMany);
-  return { most: Math.max(0, ...fewer), tooMany };
+  return { max: Math.max(0, ...fewer), tooMany };
 }
 
-export function capacityText({ most, tooMany }: Capacity): string {
-  if (most === 0) return `under ${tooMany}`;
-  return tooMany === Infinity ? `at least ${most}` : String(most);
+export function capacityText({ max, tooMany }: Capacity): string {
+  if (max === 0) return `under ${tooMany}`;
+  return tooMany === Infinity ? `at least ${max}` : String(max);
 }
 
 function isCarried({ days }: Crowd): boolean {

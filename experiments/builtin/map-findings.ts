@@ -1,4 +1,4 @@
-import { leastBy } from '../../core/least-by.ts';
+import { minBy } from '../../core/min-by.ts';
 import { AUTO } from '../../core/policies/auto.ts';
 import { counted } from '../../core/text.ts';
 import { minutesText } from '../../sim/record/measures.ts';
@@ -59,7 +59,7 @@ function pointsOf(results: readonly Result[], part: string): Point[] {
     .map((ours) => {
       const all = own.filter((each) => placeOf(each) === placeOf(ours));
       const rivals = all.filter(({ policy }) => policy === CULLING || policy === PLAIN);
-      return { all, ours, base: leastBy(rivals, ({ lost }) => [lost.mean])! };
+      return { all, ours, base: minBy(rivals, ({ lost }) => [lost.mean])! };
     });
 }
 
@@ -125,8 +125,8 @@ function costText({ gpuHours }: Result, base: Result): string {
 function fieldOf(point: Point): MapField {
   const { all, ours, base } = point;
   const { gpuSizeMb, stateMedianMb } = ours.rows[0]!.config;
-  const least = Math.min(...all.map(({ lost }) => lost.mean));
-  const best = all.filter(({ lost }) => lost.mean <= LOSS * least);
+  const min = Math.min(...all.map(({ lost }) => lost.mean));
+  const best = all.filter(({ lost }) => lost.mean <= LOSS * min);
   const isTie = best.includes(ours) && best.includes(base);
   return {
     panel: `${ours.trace}: minutes a day, ${OURS} vs the better rival`,

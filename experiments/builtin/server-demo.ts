@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
-import { leastBy } from '../../core/least-by.ts';
+import { minBy } from '../../core/min-by.ts';
 import { counted } from '../../core/text.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
@@ -213,7 +213,7 @@ async function typicalDay(server: DemoServer, given: readonly Crowd[]): Promise<
   const means = given
     .filter(({ policy }) => policy !== CULLING)
     .map((crowd) => ({ crowd, mean: meanOver(crowd.days, LOST).mean }));
-  const { seed } = leastBy(given[0]!.days, (each) => [
+  const { seed } = minBy(given[0]!.days, (each) => [
     means.reduce(
       (sum, { crowd, mean }) => sum + Math.abs(valueOn(each.seed, crowd, LOST) / mean - 1),
       0,

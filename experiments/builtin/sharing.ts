@@ -180,7 +180,7 @@ function conclude(rows: readonly ResultRow[]): Findings {
         PLAIN,
         `${GOAL_CAPACITY_FACTOR} times the people`,
         carried,
-        plain.most > 0 && mine.most >= GOAL_CAPACITY_FACTOR * plain.most,
+        plain.max > 0 && mine.max >= GOAL_CAPACITY_FACTOR * plain.max,
       ),
       ...ours
         .filter(({ part }) => part === PART.cramped)

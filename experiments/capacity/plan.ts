@@ -23,7 +23,7 @@ export interface PlanOptions {
    */
   readonly seeds: number;
   /** the largest cluster size, in hosts, that the search may simulate */
-  readonly most: number;
+  readonly max: number;
   readonly signal?: AbortSignal | undefined;
   readonly onProgress?: ((what: string) => void) | undefined;
 }
@@ -76,7 +76,7 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
   const { policy } = await resolvePolicy(name, { fixed: true });
   const { target, signal, onProgress } = options;
   const usual = configFor(policy, options.config);
-  const least = policy.container === 'session' ? usual.replicas : 1;
+  const min = policy.container === 'session' ? usual.replicas : 1;
   const results = new Map<string, Result>();
   const run = async (hosts: number, at: number): Promise<Result> => {
     const key = `${hosts} ${at}`;
@@ -99,11 +99,11 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
   const all = (hosts: number): Promise<Result[]> =>
     Promise.all(Array.from(traces.keys(), (at) => run(hosts, at)));
 
-  const hosts = await fewest(least, firstGuess(traces[0]!, usual.gpusPerHost), options, isEnough);
-  const found = await all(hosts ?? options.most);
+  const hosts = await fewest(min, firstGuess(traces[0]!, usual.gpusPerHost), options, isEnough);
+  const found = await all(hosts ?? options.max);
   const values = found.map(({ summary }) => Number(summary[target.column]));
-  const isLeast = hosts === undefined || hosts === least;
-  const less = isLeast ? undefined : await all(hosts - 1);
+  const isMin = hosts === undefined || hosts === min;
+  const less = isMin ? undefined : await all(hosts - 1);
   const { cost, host_hours: hours } = found[0]!.summary;
   const worst = (of: '' | 'worst_user_'): number =>
     Math.max(...found.map(({ summary }) => delayMinutes(summary, of)));
@@ -114,7 +114,7 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
     withOneLess: less?.filter((each) => each.isMet).length,
     dailyWaitMinutes: worst(''),
     worstUserDailyWaitMinutes: worst('worst_user_'),
-    weeklyCost: (Number(cost) / Number(hours)) * HOURS_A_WEEK * (hosts ?? options.most),
+    weeklyCost: (Number(cost) / Number(hours)) * HOURS_A_WEEK * (hosts ?? options.max),
   };
 }
 
@@ -129,19 +129,19 @@ function firstGuess(trace: Trace, gpusPerHost: number): number {
  * `guess` and then bisecting. Undefined if even `most` is not enough.
  */
 export async function fewest(
-  least: number,
+  min: number,
   guess: number,
-  { most }: Pick<PlanOptions, 'most'>,
+  { max }: Pick<PlanOptions, 'max'>,
   isEnough: (hosts: number) => Promise<boolean>,
 ): Promise<number | undefined> {
-  if (most < least)
-    throw new NbosError('usage', `--hosts: kernels have ${least} replicas, and need as many hosts`);
-  let enough = Math.min(most, Math.max(least, guess));
-  let tooFew = least - 1;
+  if (max < min)
+    throw new NbosError('usage', `--hosts: kernels have ${min} replicas, and need as many hosts`);
+  let enough = Math.min(max, Math.max(min, guess));
+  let tooFew = min - 1;
   while (!(await isEnough(enough))) {
-    if (enough === most) return undefined;
+    if (enough === max) return undefined;
     tooFew = enough;
-    enough = Math.min(most, enough * 2);
+    enough = Math.min(max, enough * 2);
   }
   while (enough - tooFew > 1) {
     const middle = Math.floor((enough + tooFew) / 2);

@@ -141,8 +141,8 @@ function hoursTitle({ spanMs }: SiteReport): string {
 
 function tablesOf({ policies, variations, hosts }: SiteReport): Table[] {
   const columns = ['servers', 'minutes per user and day', 'worst-off user', '99 % start within'];
-  const missed = ({ hosts: most, usefulHosts }: Sizing): string =>
-    usefulHosts === undefined ? `not met on ${most}` : `not met; no gain beyond ${usefulHosts}`;
+  const missed = ({ hosts: max, usefulHosts }: Sizing): string =>
+    usefulHosts === undefined ? `not met on ${max}` : `not met; no gain beyond ${usefulHosts}`;
   const cells = (sizing: Sizing): string[] => [
     labelOf(sizing),
     sizing.isMet ? String(sizing.hosts) : missed(sizing),

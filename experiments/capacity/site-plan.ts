@@ -11,10 +11,10 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { fewest } from './plan.ts';
 import { isMet, parseTarget, type Target } from './target.ts';
 import { areApart } from './too-little.ts';
-import { mostThatFit } from './users.ts';
+import { maxThatFit } from './users.ts';
 
 /** The capacity searches try at most this multiple of the site's current servers and users. */
-const MOST_GROWTH = 5;
+const MAX_GROWTH = 5;
 const DAY_MS = 86_400_000;
 /**
  * When searching for how many more users fit on a cluster, the longest total wait of any user may
@@ -110,7 +110,7 @@ export function serverOptions(servers: readonly number[], prices: PartialConfig)
  */
 export async function planSite(question: SiteQuestion): Promise<SitePlan> {
   const users = sessionsByUser(question.trace).length;
-  const limit = (MOST_GROWTH - 1) * users;
+  const limit = (MAX_GROWTH - 1) * users;
   const trials = question.policies.map((policy) => ({ ...question, policy, moreUsers: 0 }));
   const policies: PolicySizing[] = [];
   const variations: Sizing[] = [];
@@ -127,10 +127,10 @@ export async function planSite(question: SiteQuestion): Promise<SitePlan> {
       worstHours = Math.max(worstHours, Number(summary['worst_user_waited_hours']));
     // Also limit the longest total wait of any user. A user who never gets GPUs is stuck on one
     // cell, and one slow cell hardly changes a delay percentile over all cells.
-    const mostHours = worstHours + EXTRA_HOURS_PER_MS * Math.max(DAY_MS, question.trace.endMs);
+    const maxHours = worstHours + EXTRA_HOURS_PER_MS * Math.max(DAY_MS, question.trace.endMs);
     const fits = (moreUsers: number): Promise<boolean> =>
-      meetsTarget({ ...trial, moreUsers }, question.hosts, mostHours);
-    const moreUsers = !isApart && (await fits(0)) ? await mostThatFit(users, limit, fits) : null;
+      meetsTarget({ ...trial, moreUsers }, question.hosts, maxHours);
+    const moreUsers = !isApart && (await fits(0)) ? await maxThatFit(users, limit, fits) : null;
     const sizing = await size(trial.policy.name, trial);
     policies.push({ ...sizing, moreUsers, isAtLimit: moreUsers === limit });
   }
@@ -193,12 +193,12 @@ async function* runs(trial: Trial, hosts: number): AsyncGenerator<Summary> {
   }
 }
 
-async function meetsTarget(trial: Trial, hosts: number, mostHours = Infinity): Promise<boolean> {
+async function meetsTarget(trial: Trial, hosts: number, maxHours = Infinity): Promise<boolean> {
   for await (const summary of runs(trial, hosts))
     if (
       !isMet(trial.target, summary) ||
       Number(summary['rejected']) > 0 ||
-      Number(summary['worst_user_waited_hours']) > mostHours
+      Number(summary['worst_user_waited_hours']) > maxHours
     )
       return false;
   return true;
@@ -207,10 +207,12 @@ async function meetsTarget(trial: Trial, hosts: number, mostHours = Infinity): P
 async function size(name: string, trial: Trial): Promise<Sizing> {
   const { replicas, hostTypes } = configOf(trial);
   const allowed = hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) || Infinity;
-  const most = Math.min(allowed, MOST_GROWTH * trial.hosts);
-  const hosts = await fewest(replicas, trial.hosts, { most }, (count) => meetsTarget(trial, count));
+  const maximum = Math.min(allowed, MAX_GROWTH * trial.hosts);
+  const hosts = await fewest(replicas, trial.hosts, { max: maximum }, (count) =>
+    meetsTarget(trial, count),
+  );
   const summaries: Summary[] = [];
-  for await (const summary of runs(trial, hosts ?? most)) summaries.push(summary);
+  for await (const summary of runs(trial, hosts ?? maximum)) summaries.push(summary);
   const worst = (column: string): number =>
     summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
   const dailyWaitMinutes = Math.max(...summaries.map((each) => delayMinutes(each)));
@@ -220,14 +222,16 @@ async function size(name: string, trial: Trial): Promise<Sizing> {
   };
   const isAsGood = (count: number): Promise<boolean> => meetsTarget({ ...trial, target }, count);
   const useful =
-    hosts === undefined ? await fewest(replicas, trial.hosts, { most }, isAsGood) : undefined;
+    hosts === undefined
+      ? await fewest(replicas, trial.hosts, { max: maximum }, isAsGood)
+      : undefined;
   return {
     name,
     // Report that more servers do not help only if the delay levels off well below the largest size
     // tried. Otherwise the target may still be missed for lack of servers.
-    ...(useful !== undefined && useful <= most / 2 && { usefulHosts: useful }),
+    ...(useful !== undefined && useful <= maximum / 2 && { usefulHosts: useful }),
     isMet: hosts !== undefined,
-    hosts: hosts ?? most,
+    hosts: hosts ?? maximum,
     replicas,
     delayP99Ms: worst('delay_p99_ms'),
     dailyWaitMinutes,

@@ -5,13 +5,13 @@ import type { Target } from './target.ts';
 /**
  * Shortest recorded workload for a reliable capacity plan: a week, because load has a weekly cycle.
  */
-const LEAST_MS = 7 * 86_400_000;
+const MIN_MS = 7 * 86_400_000;
 /**
  * Fewest notebooks for a reliable capacity plan, which resamples the workload notebook by notebook.
  */
-const LEAST_NOTEBOOKS = 30;
+const MIN_NOTEBOOKS = 30;
 /** Fewest cells that must lie above the target's percentile for that percentile to be reliable. */
-const LEAST_IN_TAIL = 10;
+const MIN_IN_TAIL = 10;
 
 /** A warning if the recorded workload is too small for a reliable capacity plan; otherwise ''. */
 export function tooLittle(
@@ -19,11 +19,11 @@ export function tooLittle(
   { measure }: Pick<Target, 'measure'>,
 ): string {
   const percentile = Number(`0.${/\.p(\d+)$/.exec(measure)?.[1] ?? 5}`);
-  const leastCells = Math.round(LEAST_IN_TAIL / (1 - percentile));
+  const minCells = Math.round(MIN_IN_TAIL / (1 - percentile));
   const lacks = [
-    ms < LEAST_MS ? `a week, not ${formatDuration(ms)}` : '',
-    notebooks < LEAST_NOTEBOOKS ? `${LEAST_NOTEBOOKS} notebooks, not ${notebooks}` : '',
-    cells < leastCells ? `${leastCells} cells for ${measure}, not ${cells}` : '',
+    ms < MIN_MS ? `a week, not ${formatDuration(ms)}` : '',
+    notebooks < MIN_NOTEBOOKS ? `${MIN_NOTEBOOKS} notebooks, not ${notebooks}` : '',
+    cells < minCells ? `${minCells} cells for ${measure}, not ${cells}` : '',
   ].filter(Boolean);
   if (lacks.length === 0) return '';
   return `the record is too small to size a cluster. It takes at least ${lacks.join('; ')}.`;

@@ -12,8 +12,8 @@ export interface UsersOptions {
   readonly policies: readonly string[];
   readonly hosts: number;
   /** the most hours that a user may wait in a week, on average */
-  readonly mostWaitHours: number;
-  /** a service-level target, such as `delay.p95<30s`, to meet in addition to `mostWaitHours` */
+  readonly maxWaitHours: number;
+  /** a service-level target, such as `delay.p95<30s`, to meet in addition to `maxWaitHours` */
   readonly target?: Target | undefined;
   readonly config: PartialConfig;
   readonly seeds: number;
@@ -48,8 +48,8 @@ const WEEK_MS = 604_800_000;
  * Approximate limit on the cells of one simulated workload. It caps the number of users that
  * `planUsers` tries, so that the search ends within minutes.
  */
-const MOST_CELLS = 500_000;
-const MOST_USERS = 10_000;
+const MAX_CELLS = 500_000;
+const MAX_USERS = 10_000;
 
 /**
  * Finds, for each policy, how many users a fixed cluster can serve within the waiting limit. The
@@ -58,7 +58,7 @@ const MOST_USERS = 10_000;
 export async function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
   const { trace, policies, hosts } = options;
   const cellsEach = trace.cells.count / sessionsByUser(trace).length;
-  const limit = Math.max(1, Math.min(MOST_USERS, Math.floor(MOST_CELLS / cellsEach)));
+  const limit = Math.max(1, Math.min(MAX_USERS, Math.floor(MAX_CELLS / cellsEach)));
   const plans: UsersPlan[] = [];
   for (const name of policies) {
     const tried: Crowd[] = [];
@@ -66,7 +66,7 @@ export async function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
       tried.push(await crowdOf(name, users, options));
       return tried.at(-1)!.fits;
     };
-    const users = await mostThatFit(hosts, limit, fits);
+    const users = await maxThatFit(hosts, limit, fits);
     const { policy } = await resolvePolicy(name, { fixed: true });
     tried.sort((a, b) => a.users - b.users);
     plans.push({ policy: policy.name, users, isAtLimit: users === limit, tried });
@@ -75,23 +75,23 @@ export async function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
 }
 
 /** Finds the largest count that fits, by doubling and then bisection. `fits` must be monotonic. */
-export async function mostThatFit(
+export async function maxThatFit(
   guess: number,
   limit: number,
   fits: (count: number) => Promise<boolean>,
 ): Promise<number> {
-  let [most, tooMany] = [0, Math.min(guess, limit)];
+  let [max, tooMany] = [0, Math.min(guess, limit)];
   while (await fits(tooMany)) {
-    most = tooMany;
-    if (most === limit) return most;
-    tooMany = Math.min(limit, 2 * most);
+    max = tooMany;
+    if (max === limit) return max;
+    tooMany = Math.min(limit, 2 * max);
   }
-  while (tooMany - most > 1) {
-    const middle = Math.floor((most + tooMany) / 2);
-    if (await fits(middle)) most = middle;
+  while (tooMany - max > 1) {
+    const middle = Math.floor((max + tooMany) / 2);
+    if (await fits(middle)) max = middle;
     else tooMany = middle;
   }
-  return most;
+  return max;
 }
 
 async function crowdOf(name: string, users: number, options: UsersOptions): Promise<Crowd> {
@@ -113,10 +113,10 @@ async function crowdOf(name: string, users: number, options: UsersOptions): Prom
     mean((each) => Number(each['waited_hours']) + Number(each['slowed_hours'])) / userWeeks;
   const isDone = mean((each) => Number(each['unfinished']) + Number(each['rejected'])) === 0;
   const meetsTarget = target === undefined || summaries.every((each) => isMet(target, each));
-  const isLocked = summaries.some((each) => locksOut(each, options.mostWaitHours * 3_600_000));
+  const isLocked = summaries.some((each) => locksOut(each, options.maxWaitHours * 3_600_000));
   return {
     users,
-    fits: isDone && !isLocked && meetsTarget && waitHoursAWeek <= options.mostWaitHours,
+    fits: isDone && !isLocked && meetsTarget && waitHoursAWeek <= options.maxWaitHours,
     waitHoursAWeek,
     delayP99Ms: mean((each) => each['delay_p99_ms']),
     utilization: mean((each) => each['utilization']),

@@ -282,7 +282,7 @@ function shownTable(headlines: readonly ComparedHeadline[]): string {
  * repeated live runs differ from each other by about as much.
  */
 const CLOSE = 0.1;
-const MOST_NAMED = 3;
+const MAX_NAMED = 3;
 
 /**
  * Says in words how many simulated metrics are close to the live run's, and which are furthest off.
@@ -295,7 +295,7 @@ export function fidelityWords(headlines: readonly ComparedHeadline[]): string {
     .filter((each) => distance(each) > CLOSE)
     .sort((a, b) => distance(b) - distance(a));
   const close = `The simulator is within 10 % of the live run in ${told.length - far.length} of `;
-  const named = far.slice(0, MOST_NAMED).map(({ label, name, live, simulated }) => {
+  const named = far.slice(0, MAX_NAMED).map(({ label, name, live, simulated }) => {
     const [was, is] = [shownValue(live, name), shownValue(simulated, name)];
     return `${label} (${was} live, ${is} simulated)`;
   });

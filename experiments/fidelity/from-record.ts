@@ -67,7 +67,7 @@ export function samplesOfRecord(history: History, counts: Counts = () => true): 
     const startedAt = runSpan(cell)?.[0];
     if (startedAt !== undefined) samples.openingStart.push(startedAt - openedAt.get(cell.session)!);
   }
-  const fastest = samples.openingStart.reduce((least, ms) => Math.min(least, ms), Infinity);
+  const fastest = samples.openingStart.reduce((min, ms) => Math.min(min, ms), Infinity);
   samples.openingStart.splice(0, Infinity, ...(fastest < Infinity ? [fastest] : []));
   for (const { requestedAt, upAt } of history.hosts)
     if (upAt !== -1) samples.hostStart.push(upAt - requestedAt);

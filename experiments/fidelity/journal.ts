@@ -174,13 +174,13 @@ function coreOf(part: JournalPart, options: CoreOptions): Core {
 /** The most hosts that were up at once. */
 export function mostHosts(events: readonly Event[]): number {
   const up = new Set<number>();
-  let most = 0;
+  let max = 0;
   for (const event of events) {
     if (event.kind === 'host-up') up.add(event.host);
     else if (event.kind === 'host-lost' || event.kind === 'host-released') up.delete(event.host);
-    most = Math.max(most, up.size);
+    max = Math.max(max, up.size);
   }
-  return most;
+  return max;
 }
 
 /** Observes the replay of a recorded run, like the simulator's observers. */

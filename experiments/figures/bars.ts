@@ -59,8 +59,8 @@ function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): str
     }
   }
   const ends = bars.flatMap(({ value }) => [value.mean, value.high]).filter(Number.isFinite);
-  const least = Math.min(0, ...bars.map(({ value }) => value.mean));
-  const most = Math.max(0, ...ends) || 1;
+  const min = Math.min(0, ...bars.map(({ value }) => value.mean));
+  const max = Math.max(0, ...ends) || 1;
   return drawPanel({
     title: `${title}: ${measure.title}`,
     words: groups.map((group) => wordsOf(measure, group)).join(' '),
@@ -79,7 +79,7 @@ function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): str
           marginBottom: 42,
           x: {
             label: measure.unit || 'number',
-            domain: [least, most],
+            domain: [min, max],
             tickFormat: shortNumber,
             ticks: 5,
           },

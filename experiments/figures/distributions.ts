@@ -69,9 +69,9 @@ function curvesPanel(
     })),
   }));
   const ends = curves.flatMap(({ points }) => points.map(({ x }) => x));
-  const least = ends.reduce((a, b) => Math.min(a, b), 0);
-  const most = ends.reduce((a, b) => Math.max(a, b), least + 1);
-  const ticks = durationTicks(least - 0.1, most, 330);
+  const min = ends.reduce((a, b) => Math.min(a, b), 0);
+  const max = ends.reduce((a, b) => Math.max(a, b), min + 1);
+  const ticks = durationTicks(min - 0.1, max, 330);
   const shown = (run: RunColumns, q: number) =>
     durationLabel(quantileSorted(values(run), q) / 1000);
   return drawPanel({
@@ -92,7 +92,7 @@ function curvesPanel(
           marginTop: 26,
           marginBottom: 40,
           x: {
-            domain: [least - 0.1, most + 0.02],
+            domain: [min - 0.1, max + 0.02],
             label: axis,
             ticks,
             tickFormat: (tick: number) => durationLabel(10 ** tick),

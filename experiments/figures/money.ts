@@ -33,7 +33,7 @@ export function costFigure(runs: readonly RunColumns[]): Figure {
 }
 
 /** Lower limit, in percent, of the axis that shows the provider's profit margin. */
-const LEAST_MARGIN = -100;
+const MIN_MARGIN = -100;
 
 function overTime(runs: readonly RunColumns[], styles: SeriesStyles, title = TITLE): string[] {
   const { label, perMs } = timeAxis(runs);
@@ -52,14 +52,14 @@ function overTime(runs: readonly RunColumns[], styles: SeriesStyles, title = TIT
         ...run,
         points: run.points
           .filter((point) => Number.isFinite(point[name]))
-          .map((point) => ({ x: point.x, y: Math.max(LEAST_MARGIN, point[name]) })),
+          .map((point) => ({ x: point.x, y: Math.max(MIN_MARGIN, point[name]) })),
       })),
     });
   return [
     lines('cost', 'Cost so far', { label: '$', zero: true }),
     lines('margin', `Margin so far (drawn from −100 %)`, {
       label: '%',
-      domain: [LEAST_MARGIN, 100],
+      domain: [MIN_MARGIN, 100],
     }),
   ];
 }

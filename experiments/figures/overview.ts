@@ -106,8 +106,8 @@ function delayAxes(
   // A logarithmic axis has no zero: delays below 1 ms are drawn at 1 ms.
   const place = (ms: number) => Math.log10(Math.max(1, ms) / 1000);
   const half = (run: RunColumns) => place(numberOf(run, 'delay_p50_ms'));
-  const most = (run: RunColumns) => place(numberOf(run, 'delay_p99_ms'));
-  const domain = [Math.floor(Math.min(-1, ...runs.map(half))), Math.max(0, ...runs.map(most))];
+  const max = (run: RunColumns) => place(numberOf(run, 'delay_p99_ms'));
+  const domain = [Math.floor(Math.min(-1, ...runs.map(half))), Math.max(0, ...runs.map(max))];
   const ticks = durationTicks(domain[0]!, domain[1]!, 110);
   const color = (run: RunColumns) => styles.get(run.label)!.color;
   return {
@@ -129,7 +129,7 @@ function delayAxes(
         Plot.ruleY(runs, {
           y: 'label',
           x1: half,
-          x2: most,
+          x2: max,
           stroke: color,
           strokeWidth: 4,
           strokeOpacity: 0.5,
@@ -151,7 +151,7 @@ function delayAxes(
 }
 
 function wordsOf(run: RunColumns): string {
-  const [half, most] = ['delay_p50_ms', 'delay_p99_ms'].map((name) => roughly(numberOf(run, name)));
+  const [half, max] = ['delay_p50_ms', 'delay_p99_ms'].map((name) => roughly(numberOf(run, name)));
   const hours = shortNumber(paidGpuHours(run.summary));
-  return `${run.label}: ${hours} GPU-hours; half of the cells started within ${half}, 99 % within ${most}.`;
+  return `${run.label}: ${hours} GPU-hours; half of the cells started within ${half}, 99 % within ${max}.`;
 }

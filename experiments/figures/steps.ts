@@ -18,7 +18,7 @@ const WIDTH_OF_RUNS = 304;
  * The overhead chart shows a step, such as starting a container, only if in some run the step takes
  * at least this fraction of the time that cells spend outside user code.
  */
-const LEAST_SHARE = 0.01;
+const MIN_SHARE = 0.01;
 
 interface Cell {
   readonly label: string;
@@ -109,11 +109,11 @@ function stepsPanel(
 }
 
 /**
- * The figure's row names: each step that takes at least LEAST_SHARE of some run's overhead, then
+ * The figure's row names: each step that takes at least MIN_SHARE of some run's overhead, then
  * 'sum'.
  */
 function rowsOf(runs: readonly RunColumns[]): string[] {
-  const cells = runs.flatMap(cellsOf).filter(({ share }) => share >= LEAST_SHARE);
+  const cells = runs.flatMap(cellsOf).filter(({ share }) => share >= MIN_SHARE);
   return [...STEPS.filter((step) => cells.some((cell) => cell.step === step)), 'sum'];
 }
 

@@ -54,7 +54,7 @@ export function tornadoFigure(
     { color: RAISED, top: row * ROW + 20 + BAR, setting: effect.highSetting, value: effect.high },
   ]);
   const height = ROW * Math.max(1, ranked.length);
-  const most = 2.1 * Math.max(1e-9, largest);
+  const max = 2.1 * Math.max(1e-9, largest);
   const panel = drawPanel({
     title,
     words: ranked.map((effect) => `${effect.label}: ${sidesOf(effect)}.`).join(' '),
@@ -70,7 +70,7 @@ export function tornadoFigure(
           marginRight: 8,
           marginTop: 2,
           marginBottom: 42,
-          x: { label: `Change (${unit})`, domain: [-most, most], ticks: 5 },
+          x: { label: `Change (${unit})`, domain: [-max, max], ticks: 5 },
           y: { domain: [0, height], range: [2, height + 2], axis: null },
           marks: [
             ...backdrop('x'),

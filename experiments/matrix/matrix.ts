@@ -6,7 +6,7 @@ import type { ReportName } from '../../core/record/columns.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
 import { SCENARIOS, withSizesAsGiven } from '../../sim/scenarios.ts';
 import { parseConfig, readJson } from '../../traces/files/config.ts';
-import { MOST_RUNS } from './limits.ts';
+import { MAX_RUNS } from './limits.ts';
 import { type ExperimentShape, parseExperimentShape, parseScenario } from './schema.ts';
 import type { TraceSpec } from './trace-source.ts';
 
@@ -145,17 +145,17 @@ function refuseMixedScenarios(shape: ExperimentShape, where: string): void {
     );
 }
 
-/** Counts the runs of these experiment matrices. Throws `experiment-invalid` above MOST_RUNS. */
+/** Counts the runs of these experiment matrices. Throws `experiment-invalid` above MAX_RUNS. */
 export function pointCount(matrices: readonly Matrix[]): number {
   let total = 0;
   for (const m of matrices) {
     const { traces, policies, clusters, options, seeds } = m;
     total += traces.length * policies.length * clusters.length * options.length * seeds.length;
   }
-  if (total > MOST_RUNS)
+  if (total > MAX_RUNS)
     throw new NbosError(
       'experiment-invalid',
-      `the product has ${total} runs; at most ${MOST_RUNS} are taken`,
+      `the product has ${total} runs; at most ${MAX_RUNS} are taken`,
       'Leave out values of a dimension, or split the experiment.',
     );
   return total;

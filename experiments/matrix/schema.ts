@@ -10,7 +10,7 @@ import {
   TRACE_FORMATS,
 } from '../../traces/formats/import-options.ts';
 import { PROFILE_NAMES } from '../../traces/synthesize/index.ts';
-import { MOST_SEEDS } from './limits.ts';
+import { MAX_SEEDS } from './limits.ts';
 import type { TraceSpec } from './trace-source.ts';
 
 const text = z.string('expected a text').min(1, 'expected a text');
@@ -106,7 +106,7 @@ const EXPERIMENT = z.strictObject({
   clusters: z.array(set, 'expected a list of clusters').min(1).default([{}]),
   options: z.array(set, 'expected a list of option sets').min(1).default([{}]),
   seeds: z
-    .union([whole(1).max(MOST_SEEDS), z.array(seed).min(1)], {
+    .union([whole(1).max(MAX_SEEDS), z.array(seed).min(1)], {
       error: 'expected a number of seeds, or a list of them',
     })
     .default(1),

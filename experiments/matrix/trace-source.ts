@@ -107,11 +107,11 @@ export async function buildTrace(spec: TraceSpec, seed: number, again: boolean):
 
 const HOUR_MS = 3_600_000;
 /** The trace cache has room for at least this many traces, however large they are. */
-const LEAST_KEPT = 2;
+const MIN_KEPT = 2;
 /** The trace cache holds at most this many traces: enough for the small traces of many seeds. */
-const MOST_KEPT = 32;
+const MAX_KEPT = 32;
 /** The trace cache evicts its oldest traces once they have more cells than this in total. */
-const MOST_KEPT_CELLS = 200_000;
+const MAX_KEPT_CELLS = 200_000;
 
 /** Caches the latest traces, because an experiment runs each of them many times. */
 class Recent<T> {
@@ -138,7 +138,7 @@ class Recent<T> {
   #isFull(): boolean {
     const { size } = this.#entries;
     const cells = [...this.#entries.values()].reduce((sum, entry) => sum + entry.cells, 0);
-    return size >= LEAST_KEPT && (size >= MOST_KEPT || cells > MOST_KEPT_CELLS);
+    return size >= MIN_KEPT && (size >= MAX_KEPT || cells > MAX_KEPT_CELLS);
   }
 }
 

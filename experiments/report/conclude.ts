@@ -24,24 +24,24 @@ import { firstSetting, policyFigures } from './run-figures.ts';
 import { settingOf, verdictsOf } from './verdict.ts';
 
 const BARS = ['paid_gpu_hours', 'delay_p50_ms', 'delay_p99_ms', 'immediate_share'] as const;
-const MOST_GROUPS_IN_BARS = 8;
+const MAX_GROUPS_IN_BARS = 8;
 /**
  * A report has one overview table for each combination of trace, cluster and options. With more
  * combinations than this, it omits all those tables; intervals.csv still has the numbers.
  */
-const MOST_OVERVIEWS = 8;
+const MAX_OVERVIEWS = 8;
 
 /** The default analysis of an experiment: compares its policies side by side. */
 export async function comparePolicies(rows: readonly ResultRow[]): Promise<Findings> {
   const comparisons = comparisonsOf(rows);
-  const shown = comparisons.length <= MOST_OVERVIEWS ? comparisons : [];
+  const shown = comparisons.length <= MAX_OVERVIEWS ? comparisons : [];
   const isFixed = rows.every(({ config }) => config.fixed);
   const overviews = shown.map((each) =>
     overviewOf(isFixed ? withoutSales(each) : each, settingOf(each, comparisons)),
   );
   const options = differingOptions(firstSetting(rows));
   const figures: Figure[] = [];
-  if (comparisons.length > 1 && comparisons.length <= MOST_GROUPS_IN_BARS)
+  if (comparisons.length > 1 && comparisons.length <= MAX_GROUPS_IN_BARS)
     figures.push(settingBars(rows, comparisons));
   figures.push(...(await policyFigures(rows)));
   return {

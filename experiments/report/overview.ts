@@ -145,13 +145,13 @@ function shownCell({ measure, value }: ComparedMeasure, { isSameWork }: Compared
  */
 export function shownInterval({ mean, low, high }: Interval, name: string): string {
   if (!Number.isFinite(mean)) return NONE;
-  const [value, least, most] = [mean, low, high].map((each) => shownValue(each, name));
-  const isPoint = !Number.isFinite(low) || (least === value && most === value);
-  return isPoint ? value! : `${value} [${least}, ${most}]`;
+  const [value, min, max] = [mean, low, high].map((each) => shownValue(each, name));
+  const isPoint = !Number.isFinite(low) || (min === value && max === value);
+  return isPoint ? value! : `${value} [${min}, ${max}]`;
 }
 
 /** Number of remarks about late or unfinished work to show; intervals.csv has all of them. */
-const MOST_REMARKS = 8;
+const MAX_REMARKS = 8;
 
 /**
  * Sentences about the policies that finished work late or not at all. With several comparisons,
@@ -163,9 +163,9 @@ export function workRemarksOf(comparisons: readonly Comparison[]): string[] {
     const about = setting === '' ? '' : `${setting}: `;
     return comparison.policies.flatMap((policy) => policy.remarks.map((r) => `${about}${r}.`));
   });
-  const left = remarks.length - MOST_REMARKS;
+  const left = remarks.length - MAX_REMARKS;
   if (left <= 1) return remarks;
-  return [...remarks.slice(0, MOST_REMARKS), `${left} more remarks like these: intervals.csv.`];
+  return [...remarks.slice(0, MAX_REMARKS), `${left} more remarks like these: intervals.csv.`];
 }
 
 /**

@@ -15,14 +15,14 @@ import type { ResultRow } from '../store/result.ts';
 import { type Group, groupsOf } from './comparison.ts';
 import { loadRun } from './run-data.ts';
 
-const MOST_POLICIES = 8;
+const MAX_POLICIES = 8;
 
 /**
  * The figures that compare policies on the first trace, cluster and options. Summary figures show
  * means over all seeds; time series and distributions show the first seed.
  */
 export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[]> {
-  const groups = groupsOf(firstSetting(rows)).slice(0, MOST_POLICIES);
+  const groups = groupsOf(firstSetting(rows)).slice(0, MAX_POLICIES);
   const runs: RunColumns[] = [];
   for (const { policy, rows: seeds } of groups)
     if (seeds[0]!.folder !== '') runs.push(await loadRun(seeds[0]!.folder, policy));

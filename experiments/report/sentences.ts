@@ -5,7 +5,7 @@ import type { Verdict } from './verdict.ts';
 /**
  * With more policies than this, the report's opening sentences name only the best or worst ones.
  */
-const MOST_NAMED = 5;
+const MAX_NAMED = 5;
 
 /** The plain-language summary at the top of a report. */
 export interface Sentences {
@@ -192,11 +192,11 @@ function rangesOf(verdicts: readonly Verdict[], of: (verdict: Verdict) => number
 }
 
 function savedSentence(saved: readonly Range[], baseline: string): string {
-  if (saved.length > MOST_NAMED) {
-    const most = saved.reduce((a, b) => (b.high > a.high ? b : a));
-    if (isTie(most, percentForm([most])))
+  if (saved.length > MAX_NAMED) {
+    const max = saved.reduce((a, b) => (b.high > a.high ? b : a));
+    if (isTie(max, percentForm([max])))
       return `No policy needed fewer GPU-hours than ${baseline} for the same work.`;
-    return `${most.policy} needed the fewest GPU-hours: ${fewer(most, percentForm([most]))} than ${baseline} for the same work.`;
+    return `${max.policy} needed the fewest GPU-hours: ${fewer(max, percentForm([max]))} than ${baseline} for the same work.`;
   }
   const [first, ...rest] = saved;
   const percent = percentForm(saved);
@@ -231,7 +231,7 @@ function fewer({ low, high }: Range, percent: Form): string {
 function delaySentence(delays: readonly Range[]): string {
   const start = 'Half of the cells started within';
   const named =
-    delays.length > MOST_NAMED
+    delays.length > MAX_NAMED
       ? [
           delays.reduce((a, b) => (b.low < a.low ? b : a)),
           delays.reduce((a, b) => (b.high > a.high ? b : a)),

@@ -9,7 +9,7 @@ import type { Summary } from '../../sim/record/summary.ts';
 import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import type { Names } from '../figures/drawing/series-styles.ts';
-import { MOST_SEEDS } from '../matrix/limits.ts';
+import { MAX_SEEDS } from '../matrix/limits.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
 import { type Comparison, comparisonsOf } from '../report/comparison.ts';
@@ -221,10 +221,10 @@ function seedList(seeds: number | readonly number[] = 1, from: number): readonly
     if (seeds.length === 0) throw new NbosError('usage', 'compare: no seed is given');
     return seeds;
   }
-  if (!Number.isInteger(seeds) || seeds < 1 || seeds > MOST_SEEDS)
+  if (!Number.isInteger(seeds) || seeds < 1 || seeds > MAX_SEEDS)
     throw new NbosError(
       'usage',
-      `compare: expected a number of seeds from 1 to ${MOST_SEEDS}, found ${seeds}`,
+      `compare: expected a number of seeds from 1 to ${MAX_SEEDS}, found ${seeds}`,
     );
   return Array.from({ length: seeds }, (_, i) => from + i);
 }

@@ -61,15 +61,15 @@ export function lackOfMemory(error: unknown): NbosError | undefined {
  * native stack trace, which no program can catch. Returns the timer of its polls.
  */
 export function watchHeap(onFull: (error: NbosError) => void): NodeJS.Timeout {
-  const most = FULL_SHARE * heapLimitBytes();
-  let collectAt = most;
+  const max = FULL_SHARE * heapLimitBytes();
+  let collectAt = max;
   return setInterval(() => {
     if (getHeapStatistics().used_heap_size < collectAt) return;
     // Force a collection, so that only live objects count.
     setFlagsFromString('--expose-gc');
     runInNewContext('gc()');
     const live = getHeapStatistics().used_heap_size;
-    if (live >= most) onFull(heapFull());
-    collectAt = Math.max(most, live + most / 16);
+    if (live >= max) onFull(heapFull());
+    collectAt = Math.max(max, live + max / 16);
   }, POLL_MS).unref();
 }

@@ -69,7 +69,7 @@ export interface ExperimentOutcome {
 
 const HOUR_MS = 3_600_000;
 /** Abort after this many failed runs, since the rest would probably fail too. */
-const MOST_FAILURES = 5;
+const MAX_FAILURES = 5;
 
 /**
  * Simulates those runs of an experiment that have no stored result yet. Once every run has a
@@ -144,7 +144,7 @@ async function perform(
     onDone: ({ key, title }, outcome) => store.keep({ key, title, ...outcome }),
     onFailure: (run, error) => {
       failures.push({ run, error });
-      return failures.length < MOST_FAILURES;
+      return failures.length < MAX_FAILURES;
     },
     onProgress: options.onProgress,
     onWarning: options.onWarning,

@@ -42,7 +42,7 @@ export interface DispatcherDependencies {
   setFull(full: boolean): void;
 }
 
-const MOST_FAULT_MS = 600_000;
+const MAX_FAULT_MS = 600_000;
 
 /** Routes the gateway's messages to the agent's parts, and answers each request exactly once. */
 export class Dispatcher {
@@ -230,5 +230,5 @@ export class Dispatcher {
 }
 
 function boundedMs(given: number): number {
-  return Math.min(Math.max(0, Number(given) || 0), MOST_FAULT_MS);
+  return Math.min(Math.max(0, Number(given) || 0), MAX_FAULT_MS);
 }

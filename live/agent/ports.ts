@@ -152,7 +152,7 @@ export interface Replica {
   /** Connects to a port of the kernel's processes. */
   bridge(port: number): Promise<PortBridge>;
   /** Pauses the cell with this attempt number and frees its GPUs, unless it uses over `mostMb`. */
-  suspend(attempt: number, mostMb: number): Promise<SuspendAnswer>;
+  suspend(attempt: number, maxMb: number): Promise<SuspendAnswer>;
   resume(attempt: number, claim?: MemoryClaim): Promise<ResumeAnswer>;
   /**
    * Replaces the idle process, unless that would lose state or a cell arrives first. Resolves true

@@ -1,6 +1,6 @@
 /** A timer that fires this much too late shows that the process was stopped or swapped out. */
 const STALL_MS = 1_000;
-const MOST_EXTENSIONS = 3;
+const MAX_EXTENSIONS = 3;
 
 /**
  * Like `setTimeout`, but starts over if this process was stalled when the time ran out. After a
@@ -11,7 +11,7 @@ export function setAnswerTimeout(onTimeout: () => void, ms: number): NodeJS.Time
   const timer = setTimeout(() => {
     const wasStalled = performance.now() - from > ms + STALL_MS;
     from = performance.now();
-    if (wasStalled && extensions++ < MOST_EXTENSIONS) timer.refresh();
+    if (wasStalled && extensions++ < MAX_EXTENSIONS) timer.refresh();
     else onTimeout();
   }, ms);
   return timer;

@@ -21,7 +21,7 @@ import type {
   UserUsage,
 } from '../api/admin-types.ts';
 import { plainPath } from '../api/session-path.ts';
-import { MOST_MOVE_MS } from '../limits.ts';
+import { MAX_MOVE_MS } from '../limits.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { STANDBY } from '../wire/leadership.ts';
 import { refusal, unreachable } from './failures.ts';
@@ -33,7 +33,7 @@ import type { Address } from './running.ts';
  * downloading the event journal, have longer timeouts.
  */
 const ANSWER_MS = 20_000;
-const MIGRATION_MS = MOST_MOVE_MS + 5_000;
+const MIGRATION_MS = MAX_MOVE_MS + 5_000;
 const JOURNAL_MS = 300_000;
 
 interface Wanted {

@@ -17,11 +17,11 @@ const HANDSHAKE_MS = 10_000;
 /** With two gateways, a connection whose ping is unanswered this long is closed, to fail over. */
 const PING_MS = 3_000;
 const RETRY_MS = 200;
-const MOST_RETRY_MS = 5_000;
+const MAX_RETRY_MS = 5_000;
 /** How long to keep reconnecting to an unreachable gateway before reporting the kernel as lost. */
 const AWAY_MS = 60_000;
 /** Most outgoing messages that are queued while disconnected. Further messages are dropped. */
-const MOST_WAITING = 10_000;
+const MAX_WAITING = 10_000;
 
 interface Outgoing {
   readonly frame: Buffer;
@@ -134,7 +134,7 @@ export class RemoteKernel {
     const outgoing = { frame: encodeV1(channel, message), cell, behind: cell && this.#lastCell };
     this.#lastCell = cell || this.#lastCell;
     if (this.#socket?.readyState === WebSocket.OPEN) this.#transmit(this.#socket, outgoing);
-    else if (this.#waiting.length < MOST_WAITING) this.#waiting.push(outgoing);
+    else if (this.#waiting.length < MAX_WAITING) this.#waiting.push(outgoing);
   }
 
   /** Names the prompt in an answer, so that the agent can drop a repeated answer. */
@@ -284,7 +284,7 @@ export class RemoteKernel {
       this.#giveUp(new NbosError('gateway-unreachable', message, 'Start it again.'));
       return;
     }
-    const wait = Math.min(MOST_RETRY_MS, Math.max(RETRY_MS, awayMs / 10));
+    const wait = Math.min(MAX_RETRY_MS, Math.max(RETRY_MS, awayMs / 10));
     this.#retry = setTimeout(() => void this.#connect().catch(() => undefined), wait);
   }
 

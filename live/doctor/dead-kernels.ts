@@ -9,7 +9,7 @@ import { type Finding, ok, problem, problemOf, type Told, warning } from './find
 /**
  * Most exits of a kernel's processes to show. More would not help: a crash loop repeats one cause.
  */
-const MOST_DEATHS = 5;
+const MAX_DEATHS = 5;
 
 interface Death {
   at: number;
@@ -28,7 +28,7 @@ export async function deathsOf(data: string, id: string, isKnown = false): Promi
   const deaths: Death[] = [];
   for (const name of names.filter((each) => /\.ndjson(\.1)?$/.test(each)))
     deaths.push(...(await deathsIn(join(folder, name), id)));
-  const latest = deaths.sort((a, b) => a.at - b.at).slice(-MOST_DEATHS);
+  const latest = deaths.sort((a, b) => a.at - b.at).slice(-MAX_DEATHS);
   const told = latest.map(({ at, host, exit }) => {
     const when = new Date(at).toISOString();
     return problem(`${when} on ${host || 'a host'}: ${exit}`, adviceFor(exit));

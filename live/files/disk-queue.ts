@@ -11,7 +11,7 @@ export const diskQueue = pLimit(2);
  * A large file is synced after this many written bytes. Otherwise syncing another file, such as the
  * Raft log, may wait for all unsynced data: 370 MB delayed other syncs by 300 ms.
  */
-const MOST_UNSYNCED_BYTES = 4 << 20;
+const MAX_UNSYNCED_BYTES = 4 << 20;
 
 /** A piece that consists of such blocks becomes a hole in its file. */
 const ZEROS = Buffer.alloc(64 << 10);
@@ -24,7 +24,7 @@ function isAllZeros(piece: Uint8Array): boolean {
   return true;
 }
 
-/** Returns a function that appends to the new `file`, and syncs every MOST_UNSYNCED_BYTES. */
+/** Returns a function that appends to the new `file`, and syncs every MAX_UNSYNCED_BYTES. */
 export function inSteps(file: FileHandle): (piece: Uint8Array) => Promise<void> {
   let size = 0;
   let unsynced = 0;
@@ -36,7 +36,7 @@ export function inSteps(file: FileHandle): (piece: Uint8Array) => Promise<void> 
     for (let at = 0; at < piece.length; )
       at += (await file.writev([piece.subarray(at)], start + at)).bytesWritten;
     unsynced += piece.length;
-    if (unsynced < MOST_UNSYNCED_BYTES) return;
+    if (unsynced < MAX_UNSYNCED_BYTES) return;
     unsynced = 0;
     await diskQueue(() => file.datasync());
   };

@@ -46,7 +46,7 @@ type Answer = { hash: string } | { error: string };
  * Most hashing threads. Hashing runs in parallel because a cell's reply waits for it, but threads
  * start only on demand because each costs memory.
  */
-const MOST_THREADS = Math.min(4, availableParallelism());
+const MAX_THREADS = Math.min(4, availableParallelism());
 /** Bytes that one hash queues before it waits, so that the other hashes of its thread get a turn. */
 const TURN_BYTES = 16 * 2 ** 20;
 
@@ -83,7 +83,7 @@ class Thread {
 
 function leastBusy(): Thread {
   const [best] = [...threads].sort((a, b) => a.hashes - b.hashes);
-  const isEnough = best !== undefined && (best.hashes === 0 || threads.size >= MOST_THREADS);
+  const isEnough = best !== undefined && (best.hashes === 0 || threads.size >= MAX_THREADS);
   return isEnough ? best : new Thread();
 }
 

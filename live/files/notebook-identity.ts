@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 
 /** Larger notebooks are not checked for being blank. */
 const BLANK_BYTES = 16_384;
-const MOST_BESIDE = 1_000;
+const MAX_BESIDE = 1_000;
 const CELL_IDS_BYTES = 2 ** 20;
 
 /** The notebook that a kernel is requested for. */
@@ -44,7 +44,7 @@ export function fileIdAt(path: string): Promise<string> {
 /** The file ids of a folder's first notebooks. */
 export async function notebookIdsIn(folder: string): Promise<string[]> {
   const names = await readdir(folder).catch(() => []);
-  const notebooks = names.filter((name) => name.endsWith('.ipynb')).slice(0, MOST_BESIDE);
+  const notebooks = names.filter((name) => name.endsWith('.ipynb')).slice(0, MAX_BESIDE);
   return Promise.all(notebooks.map((name) => fileIdAt(join(folder, name))));
 }
 

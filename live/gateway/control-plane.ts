@@ -202,7 +202,7 @@ export class ControlPlane {
       hosts,
       drains: this.drains,
       provisioner: options.provisioner,
-      most: config.hosts,
+      max: config.hosts,
       recovered: () => this.recovery.done,
       isRecovered: () => this.recovery.isDone,
       isDiscardingOn: (host) => this.lifecycle.isDiscardingOn(host),

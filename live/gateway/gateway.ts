@@ -192,8 +192,8 @@ export function liveConfig(config: Config, hosts: number, isElastic = false): Co
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const { data, log, policyName, version } = options;
   refuseUnfit(options);
-  const most = Math.max(options.hosts.length, options.mostHosts ?? 1);
-  const config = liveConfig(options.config, most, options.elastic !== undefined);
+  const max = Math.max(options.hosts.length, options.mostHosts ?? 1);
+  const config = liveConfig(options.config, max, options.elastic !== undefined);
   const limits = limitsOf(options);
   const keysFolder = join(data, 'keys');
   const { users, adminToken } = await usersOf(options, keysFolder, (user) =>
@@ -320,7 +320,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
         keysFolder,
         keys,
         allowed,
-        most,
+        max,
         site: options.site,
         log,
         rentals: controlPlane.provisioning.rentals,

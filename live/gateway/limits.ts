@@ -3,7 +3,7 @@ import {
   defaultsOf,
   HEARTBEAT_BOUNDS,
   HOST_ANSWER_MS,
-  MOST_MOVE_MS,
+  MAX_MOVE_MS,
   NO_TIMER,
   OR_ZERO,
   optionsOf,
@@ -76,7 +76,7 @@ const GATEWAY = {
   replayBytes: [512 * MIB, 'messages buffered for reconnecting clients, in total'],
   kernelReplayBytes: [32 * MIB, 'messages buffered for reconnecting clients, per kernel'],
   kernelReplayMessages: [50_000, 'number of messages buffered per kernel'],
-  moveMs: [120_000, 'timeout of `nbos migrate`', { max: MOST_MOVE_MS }],
+  moveMs: [120_000, 'timeout of `nbos migrate`', { max: MAX_MOVE_MS }],
   schedulerFailures: [
     5,
     'scheduler failures within schedulerFailuresMs that the gateway survives',

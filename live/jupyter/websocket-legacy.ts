@@ -1,11 +1,11 @@
 import { NbosError } from '../../core/errors.ts';
-import { hasTooManyValues, MOST_VALUES, parseObject } from './fields.ts';
+import { hasTooManyValues, MAX_VALUES, parseObject } from './fields.ts';
 import { membersOf } from './json-members.ts';
 import { CHANNELS, type Channel, type JupyterMessage, type MessageHeader } from './message.ts';
 import type { FramedMessage } from './websocket-v1.ts';
 
 const WORD = 4;
-const MOST_BUFFERS = 65_536;
+const MAX_BUFFERS = 65_536;
 const EMPTY = Buffer.from('{}');
 
 /**
@@ -76,7 +76,7 @@ export function decodeLegacy(data: Buffer, binary: boolean): FramedMessage {
 }
 
 function fromJson(json: Buffer, buffers: readonly Uint8Array[]): FramedMessage {
-  if (hasTooManyValues(json)) throw invalid(`has more than ${MOST_VALUES} values`);
+  if (hasTooManyValues(json)) throw invalid(`has more than ${MAX_VALUES} values`);
   const members = membersOf(json.toString());
   const named = members.get('channel') ?? '"shell"';
   const channel = CHANNELS.find((each) => `"${each}"` === named);
@@ -103,7 +103,7 @@ function fromJson(json: Buffer, buffers: readonly Uint8Array[]): FramedMessage {
 function partsOf(data: Buffer): Buffer[] {
   if (data.length < WORD) throw invalid('is shorter than its count of parts');
   const count = data.readUInt32BE(0);
-  if (count < 1 || count > MOST_BUFFERS + 1) throw invalid(`has ${count} parts`);
+  if (count < 1 || count > MAX_BUFFERS + 1) throw invalid(`has ${count} parts`);
   const start = WORD * (1 + count);
   if (start > data.length) throw invalid(`ends before its ${count} offsets do`);
   const parts: Buffer[] = [];

@@ -17,7 +17,7 @@ const WORD = 8;
  */
 const FIXED_OFFSETS = 6;
 /** Maximum number of binary buffers in a frame. No real client sends this many. */
-const MOST_BUFFERS = 65_536;
+const MAX_BUFFERS = 65_536;
 
 /**
  * One binary frame: u64le count of offsets, that many u64le offsets, then channel, header, parent,
@@ -75,7 +75,7 @@ export function decodeV1(frame: Buffer): FramedMessage {
 function offsetsOf(frame: Buffer): number[] {
   if (frame.length < WORD) throw invalid('is shorter than its count of offsets');
   const count = readWord(frame, 0);
-  if (count < FIXED_OFFSETS || count > FIXED_OFFSETS + MOST_BUFFERS)
+  if (count < FIXED_OFFSETS || count > FIXED_OFFSETS + MAX_BUFFERS)
     throw invalid(`has ${count} offsets`);
   const start = WORD * (1 + count);
   if (start > frame.length) throw invalid(`ends before its ${count} offsets do`);

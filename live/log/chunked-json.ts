@@ -12,7 +12,7 @@ const CHARS_A_VALUE = 16;
  * Deepest level of JSON nesting that is split into pieces. Each level scans the same text again, so
  * deeper values are handled in one piece.
  */
-const MOST_LEVELS = 6;
+const MAX_LEVELS = 6;
 
 const [QUOTE, BACKSLASH, COMMA, OPEN_LIST, CLOSE_LIST, OPEN_OBJECT, CLOSE_OBJECT] =
   Buffer.from('"\\,[]{}');
@@ -20,7 +20,7 @@ const KEY = /^\s*("[^"\\]*(?:\\.[^"\\]*)*")\s*:/;
 
 /** Like `JSON.parse`, but yields to the event loop while parsing large text. @throws SyntaxError */
 export async function parseInChunks(json: string, level = 0): Promise<unknown> {
-  if (json.length <= PIECE_CHARS || level === MOST_LEVELS) return JSON.parse(json);
+  if (json.length <= PIECE_CHARS || level === MAX_LEVELS) return JSON.parse(json);
   const text = json.trim();
   const brackets = `${text.at(0)}${text.at(-1)}`;
   if (!/^[[{]/.test(brackets)) return JSON.parse(text);
@@ -89,7 +89,7 @@ export function isLarge(value: unknown): boolean {
  * must be plain data, and must not change until the promise settles.
  */
 export async function stringifyInChunks(value: unknown, level = 0): Promise<string> {
-  if (typeof value !== 'object' || level === MOST_LEVELS || !isLarge(value))
+  if (typeof value !== 'object' || level === MAX_LEVELS || !isLarge(value))
     return JSON.stringify(value);
   const isList = Array.isArray(value);
   let [text, room] = ['', PIECE_CHARS];

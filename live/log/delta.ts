@@ -87,10 +87,10 @@ const SMALL_CHARS = 400;
  */
 export async function withFewerInline(
   delta: Delta,
-  most: number,
+  max: number,
   write: (blob: Blob, bytes: Uint8Array) => Promise<void>,
 ): Promise<Delta> {
-  let over = inlineBytes(delta) - most;
+  let over = inlineBytes(delta) - max;
   if (over <= 0) return delta;
   const inline = delta.units
     .flatMap(({ skeleton, buffers }) => [skeleton, ...buffers])

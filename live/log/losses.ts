@@ -17,7 +17,7 @@ import {
 
 type Held = PinFields & Pick<Delta, 'unreplicated'>;
 
-const MOST_LISTED = 8;
+const MAX_LISTED = 8;
 const ALL_CHANGES = 'all changes since the last saved cell';
 
 export const ALL_LOST = 'All variables are lost with it: only Python variables can be restored.';
@@ -101,6 +101,6 @@ export function listed(what: string, all: readonly string[]): string {
 }
 
 function firstFew(items: readonly string[], separator: string): string {
-  const more = items.length > MOST_LISTED ? ` and ${items.length - MOST_LISTED} more` : '';
-  return items.slice(0, MOST_LISTED).join(separator) + more;
+  const more = items.length > MAX_LISTED ? ` and ${items.length - MAX_LISTED} more` : '';
+  return items.slice(0, MAX_LISTED).join(separator) + more;
 }

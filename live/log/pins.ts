@@ -161,7 +161,7 @@ export function isPinned(state: PinFields): boolean {
 
 /** The highest `keepLevel` of the kernel's pins. */
 export function keepLevelOf(state: PinFields): number {
-  return pinsOf(state).reduce((most, pin) => Math.max(most, rulesOf(pin).keepLevel ?? 0), 0);
+  return pinsOf(state).reduce((max, pin) => Math.max(max, rulesOf(pin).keepLevel ?? 0), 0);
 }
 
 /** Describes each thing that would be lost if the process ended. Caveats are no losses. */

@@ -20,12 +20,12 @@ interface Block {
  * A Map takes about three times the memory.
  */
 export class RecentRequests {
-  readonly #most: number;
+  readonly #max: number;
   readonly #blocks: Block[] = [];
   #size = 0;
 
-  constructor(most: number) {
-    this.#most = most;
+  constructor(max: number) {
+    this.#max = max;
   }
 
   get(key: string): number | undefined {
@@ -46,7 +46,7 @@ export class RecentRequests {
       this.#blocks.push((last = { client, lines: '', marks: '' }));
     last.lines = [last.lines, head, cell].join('');
     last.marks = [last.marks, mark].join('');
-    if (++this.#size <= this.#most) return;
+    if (++this.#size <= this.#max) return;
     this.#size--;
     const first = this.#blocks[0]!;
     first.marks = first.marks.slice(1);

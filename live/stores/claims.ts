@@ -30,7 +30,7 @@ export interface Begun {
 
 const CLAIM = /^kernels\/[^/]+\/claims\/(\d{16})(-end)?$/;
 /** Most attempts to claim ownership of a kernel. An attempt fails if another host is faster. */
-const MOST_TRIES = 8;
+const MAX_TRIES = 8;
 
 /**
  * Decides which Raft group owns a kernel's data in the object store. A group that restores the
@@ -60,7 +60,7 @@ export class Claims {
    * Claims ownership of a stored kernel under the next unused generation number, and returns it.
    */
   async claim(kernel: string): Promise<number> {
-    for (let tried = 0; tried < MOST_TRIES; tried++) {
+    for (let tried = 0; tried < MAX_TRIES; tried++) {
       const next = ((await this.list(kernel)).at(-1)?.generation ?? 0) + 1;
       if (await this.claimThis(kernel, next)) return next;
     }

@@ -50,7 +50,7 @@ export interface SavedObjects {
 }
 
 /** Number of kernels whose blob keys are cached. */
-const MOST_NOTED = 32;
+const MAX_NOTED = 32;
 
 const TABLE = /^kernels\/[^/]+\/tables\/(\d{16})-([0-9a-f]{64})(?:\.(\d{1,16}))?$/;
 const BLOB = /^kernels\/[^/]+\/blobs\/([0-9a-f]{64})(?:\.(\d{1,16}))?$/;
@@ -198,7 +198,7 @@ export class KernelStore {
   #note(kernel: string, blobs: readonly StoredBlob[]): void {
     this.#places.delete(kernel);
     this.#places.set(kernel, new Map(blobs.map(({ hash, key }) => [hash, key])));
-    if (this.#places.size > MOST_NOTED) this.#places.delete(this.#places.keys().next().value!);
+    if (this.#places.size > MAX_NOTED) this.#places.delete(this.#places.keys().next().value!);
   }
 
   /** Ids of all kernels with objects in the store. */

@@ -20,8 +20,8 @@ export interface S3Place {
 const PART_BYTES = 8 * 2 ** 20;
 const PARTS_AT_ONCE = 4;
 /** Most parts into which an upload is split, safely below S3's limit of 10,000. */
-const MOST_PARTS = 9_000;
-const MOST_REMOVED = 1_000;
+const MAX_PARTS = 9_000;
+const MAX_REMOVED = 1_000;
 export const CONNECT_MS = 5_000;
 /** Age at which an unfinished multipart upload is aborted: its process died, and it costs money. */
 const OLD_UPLOAD_MS = 24 * 3_600_000;
@@ -59,7 +59,7 @@ export class S3Store implements ObjectStore {
       const upload = new Upload({
         client: uploadingClient(sdk, client, signal, onSent),
         params: { ...this.#at(key), ...body, ...onlyNew },
-        partSize: Math.max(PART_BYTES, Math.ceil(content.bytes / MOST_PARTS)),
+        partSize: Math.max(PART_BYTES, Math.ceil(content.bytes / MAX_PARTS)),
         queueSize: PARTS_AT_ONCE,
       });
       try {
@@ -126,8 +126,8 @@ export class S3Store implements ObjectStore {
   remove(keys: readonly string[], signal: AbortSignal): Promise<void> {
     return this.#told(async () => {
       const { sdk, client } = await this.#open();
-      for (let at = 0; at < keys.length; at += MOST_REMOVED) {
-        const Objects = keys.slice(at, at + MOST_REMOVED).map((key) => this.#at(key));
+      for (let at = 0; at < keys.length; at += MAX_REMOVED) {
+        const Objects = keys.slice(at, at + MAX_REMOVED).map((key) => this.#at(key));
         const command = new sdk.DeleteObjectsCommand({
           Bucket: this.#place.bucket,
           Delete: { Objects: Objects.map(({ Key }) => ({ Key })), Quiet: true },

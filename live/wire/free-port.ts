@@ -8,17 +8,17 @@ import { NbosError } from '../../core/errors.ts';
  */
 const FIRST = 20_000;
 const COUNT = 10_000;
-const MOST_TRIES = 100;
+const MAX_TRIES = 100;
 
 /** Finds a loopback TCP port that is free right now. Rejects `port-taken` if there is none. */
 export async function freePort(): Promise<number> {
-  for (let tried = 0; tried < MOST_TRIES; tried++) {
+  for (let tried = 0; tried < MAX_TRIES; tried++) {
     const port = FIRST + randomInt(COUNT);
     if (await isFree(port)) return port;
   }
   throw new NbosError(
     'port-taken',
-    `none of ${MOST_TRIES} ports from ${FIRST} to ${FIRST + COUNT - 1} is free`,
+    `none of ${MAX_TRIES} ports from ${FIRST} to ${FIRST + COUNT - 1} is free`,
     'Name a free one.',
   );
 }

@@ -22,7 +22,7 @@ export async function receiveAll(
   take: (frames: Buffer[]) => void,
   log: Log,
   closed: () => boolean,
-  mostSliceMs = SLICE_MS,
+  maxSliceMs = SLICE_MS,
 ): Promise<void> {
   let since = performance.now();
   let sliceMs = SLICE_MS;
@@ -38,7 +38,7 @@ export async function receiveAll(
         if (pausedAt - since < sliceMs) continue;
         await new Promise(setImmediate);
         since = performance.now();
-        sliceMs = Math.min(mostSliceMs, Math.max(SLICE_MS, since - pausedAt));
+        sliceMs = Math.min(maxSliceMs, Math.max(SLICE_MS, since - pausedAt));
       }
       // The iteration ends only when the socket is closed.
       return;

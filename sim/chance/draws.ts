@@ -64,8 +64,8 @@ export function uniform(seed: number, stream: Stream, a: number, b: number, c: n
 }
 
 /** Converts a uniform random number `u` in (0, 1) to a uniform one between `least` and `most`. */
-export function uniformBetween(u: number, least: number, most: number): number {
-  return least + u * (most - least);
+export function uniformBetween(u: number, min: number, max: number): number {
+  return min + u * (max - min);
 }
 
 /** One of 0 … count - 1, equally likely, for a uniform `u`. */
@@ -139,10 +139,10 @@ function checkPoints(points: readonly (readonly [number, number])[], option: str
       'Give points [percent, value] with percent from 0 to 100, both growing.',
     );
   if (points.length === 0) throw bad('has no points');
-  let [before, least] = [-1, 0];
+  let [before, min] = [-1, 0];
   for (const [percent, value] of points) {
     if (!(percent > before && percent <= 100)) throw bad(`percent ${percent} after ${before}`);
-    if (!(value >= least && value < Infinity)) throw bad(`value ${value} after ${least}`);
-    [before, least] = [percent, value];
+    if (!(value >= min && value < Infinity)) throw bad(`value ${value} after ${min}`);
+    [before, min] = [percent, value];
   }
 }

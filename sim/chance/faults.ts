@@ -159,8 +159,8 @@ class Windows {
     this.#startsMs = startsMs;
     this.#levels = startsMs.map((ms) =>
       windows.reduce(
-        (most, { fromMs, untilMs, level }) =>
-          fromMs <= ms && ms < untilMs ? Math.max(most, level) : most,
+        (max, { fromMs, untilMs, level }) =>
+          fromMs <= ms && ms < untilMs ? Math.max(max, level) : max,
         0,
       ),
     );

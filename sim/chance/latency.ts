@@ -364,12 +364,12 @@ function positionsOf(names: readonly string[], all: readonly string[]): readonly
   return names.map((name) => all.indexOf(name)).filter((position) => position >= 0);
 }
 
-function checkRange(least: number, most: number, leastName: string, mostName: string): void {
-  if (least <= most) return;
+function checkRange(min: number, max: number, minName: string, maxName: string): void {
+  if (min <= max) return;
   throw new NbosError(
     'config-bad-value',
-    `option ${leastName} is ${least}, more than ${mostName}, ${most}`,
-    `Make ${leastName} at most ${mostName}.`,
+    `option ${minName} is ${min}, more than ${maxName}, ${max}`,
+    `Make ${minName} at most ${maxName}.`,
   );
 }
 

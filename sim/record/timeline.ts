@@ -12,7 +12,7 @@ export class Timeline {
   private next = 0;
   private readonly writer: CsvWriter;
   private readonly askedMs: number;
-  private readonly mostRows: number;
+  private readonly maxRows: number;
   private intervalMs: number;
   private readonly oracle: Oracle;
   private readonly endMs: number;
@@ -20,19 +20,19 @@ export class Timeline {
 
   /**
    * Rows are written up to `endMs`, even if the run ends earlier. The interval is the smallest
-   * multiple of `askedMs` that needs at most `mostRows` rows.
+   * multiple of `askedMs` that needs at most `maxRows` rows.
    */
   constructor(
     writer: CsvWriter,
     askedMs: number,
     oracle: Oracle,
     endMs: number,
-    mostRows = Number.POSITIVE_INFINITY,
+    maxRows = Number.POSITIVE_INFINITY,
   ) {
     this.writer = writer;
     this.askedMs = askedMs;
-    this.mostRows = mostRows;
-    this.intervalMs = askedMs * (Math.floor(endMs / askedMs / mostRows) + 1);
+    this.maxRows = maxRows;
+    this.intervalMs = askedMs * (Math.floor(endMs / askedMs / maxRows) + 1);
     this.oracle = oracle;
     this.endMs = endMs;
   }
@@ -41,10 +41,10 @@ export class Timeline {
   before(at: number, state: State | undefined): void {
     while (this.next <= at) {
       if (state !== undefined) this.sample(this.next, state);
-      // The run may outlast the trace indefinitely. Beyond `mostRows`, double the interval after
+      // The run may outlast the trace indefinitely. Beyond `maxRows`, double the interval after
       // each further tenth of that many rows.
-      const beyond = this.writer.rows - this.mostRows;
-      if (beyond > 0 && beyond % Math.ceil(this.mostRows / 10) === 0) this.intervalMs *= 2;
+      const beyond = this.writer.rows - this.maxRows;
+      if (beyond > 0 && beyond % Math.ceil(this.maxRows / 10) === 0) this.intervalMs *= 2;
       this.next += this.intervalMs;
     }
   }
@@ -55,7 +55,7 @@ export class Timeline {
     return [
       `timeline.csv has rows up to ${formatDuration(this.intervalMs)} apart instead of ` +
         `${formatDuration(this.askedMs)}, because the run needs more than timelineRows ` +
-        `(${this.mostRows}); all other results are exact`,
+        `(${this.maxRows}); all other results are exact`,
     ];
   }
 

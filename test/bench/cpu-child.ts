@@ -17,11 +17,11 @@ const { notebookos: policy } = await built('core/policies/notebookos.js');
 const { simulate } = await built('sim/simulate.js');
 const { trace } = await loadTrace(path);
 const config = resolveConfig(policy.defaults, JSON.parse(settings));
-let least = Number.POSITIVE_INFINITY;
+let min = Number.POSITIVE_INFINITY;
 for (let run = 0; run < WARM_UP_RUNS + RUNS; run++) {
   const before = process.cpuUsage();
   await simulate({ trace, policy, config });
   const { user, system } = process.cpuUsage(before);
-  if (run >= WARM_UP_RUNS) least = Math.min(least, user + system);
+  if (run >= WARM_UP_RUNS) min = Math.min(min, user + system);
 }
-console.log(least / trace.cells.count);
+console.log(min / trace.cells.count);

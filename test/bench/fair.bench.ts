@@ -25,8 +25,8 @@ const SEEDS = [7001, 7002, 7003, 7004, 7005, 7006, 7007, 7008];
 const LENGTH_MS = 12 * DAY_MS;
 const SOON_MS = 30_000;
 const LONG_MS = HOUR_MS;
-const MOST_NOTEBOOKS = 64;
-const MOST_SLOWDOWN = 1.15;
+const MAX_NOTEBOOKS = 64;
+const MAX_SLOWDOWN = 1.15;
 export const CLUSTER: PartialConfig = {
   hosts: 4,
   gpusPerHost: 8,
@@ -105,19 +105,19 @@ function crowding(trace: Trace): BenchResult[] {
       hours: sum('waitedHours') / seeds.length,
     };
   };
-  const most = (policy: string, seeds: Float64Array): number => {
-    for (let count = 1; count <= MOST_NOTEBOOKS; count++) {
+  const max = (policy: string, seeds: Float64Array): number => {
+    for (let count = 1; count <= MAX_NOTEBOOKS; count++) {
       const { soon, slowdown } = pooled(policy, count, seeds);
       // New cells start soon even on a cluster that is far too small, so long cells count too.
-      if (soon < 99 || slowdown > MOST_SLOWDOWN) return count - 1;
+      if (soon < 99 || slowdown > MAX_SLOWDOWN) return count - 1;
     }
-    return MOST_NOTEBOOKS;
+    return MAX_NOTEBOOKS;
   };
   const policies = ['notebookos', 'fair'];
   const fitting = policies.map((policy) =>
-    resultOf(`notebooks that fit, ${policy}`, 'notebooks', (seeds) => most(policy, seeds)),
+    resultOf(`notebooks that fit, ${policy}`, 'notebooks', (seeds) => max(policy, seeds)),
   );
-  const ratio: Statistic = (seeds) => most('fair', seeds) / most('notebookos', seeds);
+  const ratio: Statistic = (seeds) => max('fair', seeds) / max('notebookos', seeds);
   const results = [...fitting, { ...resultOf('fair / notebookos', 'x', ratio), target: 2 }];
   for (const { value: count } of fitting)
     for (const policy of policies) {
@@ -129,7 +129,7 @@ function crowding(trace: Trace): BenchResult[] {
         );
       results.push(row('cells started in 30 s', '%', 'soon'), row('hours waited', 'h', 'hours'));
       const slowdown = row('slowdown of cells of an hour or more', 'x', 'slowdown');
-      if (policy === 'fair') results.push({ ...slowdown, target: MOST_SLOWDOWN, less: true });
+      if (policy === 'fair') results.push({ ...slowdown, target: MAX_SLOWDOWN, less: true });
     }
   return results;
 }

@@ -104,7 +104,7 @@ async function lab(): Promise<BenchResult[]> {
     const serversOf = async (policy: string): Promise<number> => {
       const isEnough = async (hosts: number): Promise<boolean> =>
         (await day(trace, policy, { ...SCENARIOS.lab, hosts, seed })).p99Ms <= LAB_P99_MS;
-      return (await fewest(3, 18, { most: 72 }, isEnough)) ?? Number.NaN;
+      return (await fewest(3, 18, { max: 72 }, isEnough)) ?? Number.NaN;
     };
     const baseline = await serversOf(BASELINE);
     samples.add(needed, baseline);

@@ -10,7 +10,7 @@ import { commandCost } from './processes.ts';
 
 const ROWS = 1_500_000;
 const PAIRS = 5;
-const MOST_RATIO = 2;
+const MAX_RATIO = 2;
 const COLUMNS = 'id=job,user=who,submit=submitted,duration=runtime_s,gpus=gpus';
 const READ_CSV = `
 import sys, time, pandas
@@ -46,7 +46,7 @@ export async function run(): Promise<BenchResult[]> {
         name: 'time / pandas.read_csv, median of 5 pairs',
         value: median(ratios),
         unit: 'ratio',
-        target: MOST_RATIO,
+        target: MAX_RATIO,
         less: true,
       },
       ...results,

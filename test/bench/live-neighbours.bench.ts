@@ -13,7 +13,7 @@ import { hasModule, PYTHON, percentile } from './live-peers.ts';
 const NOTEBOOKS = 30;
 const ROUNDS = 20;
 /** The others are timed for at least so many whole cells of the notebook with many objects. */
-const LEAST_CELLS = 3;
+const MIN_CELLS = 3;
 const PRINTS = `import os, time
 until = time.time() + 3600
 while time.time() < until:
@@ -60,7 +60,7 @@ async function slowdown(): Promise<BenchResult> {
     };
     const beside: number[] = [];
     const time = async (): Promise<void> => {
-      while (cells < LEAST_CELLS) beside.push(...(await latencies(others)));
+      while (cells < MIN_CELLS) beside.push(...(await latencies(others)));
       isOver = true;
     };
     await Promise.all([change(), time()]);

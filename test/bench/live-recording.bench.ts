@@ -55,7 +55,7 @@ export async function run(): Promise<BenchResult[] | string> {
 
 function compared(site: string, ours: number[], plain: number[]): BenchResult[] {
   const sum = (all: number[]): number => all.reduce((total, each) => total + each);
-  const mostAdded = (cells: string[]) => {
+  const maxAdded = (cells: string[]) => {
     const added = CELLS.flatMap((code, at) => (cells.includes(code) ? ours[at]! - plain[at]! : []));
     const note = `each: ${added.map((each) => each.toFixed(2)).join(', ')}`;
     return { value: Math.max(...added), unit: 's', less: true, note };
@@ -64,10 +64,10 @@ function compared(site: string, ours: number[], plain: number[]): BenchResult[] 
     costRatio(`${site}: all waiting, against a plain kernel`, sum(ours), sum(plain), 's', 1.2),
     {
       name: `${site}: added to a cell that changes nothing`,
-      ...mostAdded(UNCHANGING),
+      ...maxAdded(UNCHANGING),
       target: 0.1,
     },
-    { name: `${site}: added to a cell that trains`, ...mostAdded([TRAIN]) },
+    { name: `${site}: added to a cell that trains`, ...maxAdded([TRAIN]) },
   ];
 }
 

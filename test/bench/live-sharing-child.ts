@@ -207,7 +207,7 @@ const survivors = (await plain(2_300)).filter((ms) => ms !== undefined).length;
 const crowded = await live(2_300, options);
 const unsaved = await live(2_300, options, true);
 const longestDelayMs = Math.max(...fitting.users.flatMap(({ delaysMs }) => delaysMs));
-const mostErrors = Math.max(...[...crowded.users, ...unsaved.users].map(({ errors }) => errors));
+const maxErrors = Math.max(...[...crowded.users, ...unsaved.users].map(({ errors }) => errors));
 const results: BenchResult[] = [
   costRatio('models fit: time in cells', fitting.spentMs / 1000, plainMs / 1000, 's', 1.1),
   atMost('models fit: longest wait of a cell', longestDelayMs, 'ms', 1_000),
@@ -219,7 +219,7 @@ const results: BenchResult[] = [
     target: 6,
     peer: survivors,
   },
-  atMost('twice the GPU: out-of-memory errors of one notebook', mostErrors, 'errors', 1),
+  atMost('twice the GPU: out-of-memory errors of one notebook', maxErrors, 'errors', 1),
   simulatorError('models fit', fitting),
   simulatorError('twice the GPU', crowded),
   simulatorError('twice the GPU, unsaved', unsaved),

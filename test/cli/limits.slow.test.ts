@@ -29,7 +29,7 @@ test('too many seeds, workers or years are refused before the work begins', () =
 test('timeline.csv covers a long run in few rows, and says so', () =>
   inFolder(async (folder) => {
     // On one host, the queue of the second run lasts ten times as long as its trace.
-    for (const [count, mostRows] of [
+    for (const [count, maxRows] of [
       [1, 1_000],
       [10, 1_700],
     ] as const) {
@@ -39,7 +39,7 @@ test('timeline.csv covers a long run in few rows, and says so', () =>
       const printed = await works(['simulate', ...trace, ...cluster, '--out', out, '--json']);
       assert.match(JSON.parse(printed).warnings.join(), /timeline.csv has rows up to .* apart/);
       const rows = readFileSync(join(out, 'timeline.csv'), 'utf8').trim().split('\n').slice(1);
-      assert.ok(rows.length <= mostRows, `${rows.length} rows`);
+      assert.ok(rows.length <= maxRows, `${rows.length} rows`);
       assert.ok(Number.parseInt(rows.at(-1)!, 10) > 0.95 * count * YEAR_S * 100, rows.at(-1));
     }
   }));

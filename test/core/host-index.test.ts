@@ -21,7 +21,7 @@ function scan(hosts: Host[], query: HostQuery, order: (a: Host, b: Host) => numb
     .filter(
       (host) =>
         (query.need === null || fitsIn(query.need, host.idle)) &&
-        host.subscribed.gpuMillis + query.claim <= query.mostClaimed * host.spec.gpuMillis &&
+        host.subscribed.gpuMillis + query.claim <= query.maxClaimed * host.spec.gpuMillis &&
         query.accept(host),
     )
     .sort(order)[0];
@@ -90,7 +90,7 @@ class Cluster {
       need: need === null ? null : { ...vectorForGpus(gpuMillis(need)), memoryMb: 0 },
       accept: (host) => host.id % refused === 0,
       claim: 100 * subscribed,
-      mostClaimed: claimed,
+      maxClaimed: claimed,
     };
     for (const [at, order] of ORDERS.entries()) {
       assert.is(this.index.find(at, query)?.id, scan(this.up, query, order)?.id, `order ${at}`);

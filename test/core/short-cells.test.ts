@@ -63,7 +63,7 @@ function steady(idle: number): Trace {
   return builder.build({ name: 'steady', source: 'written for a test' });
 }
 
-for (const [idle, replicas, most] of [
+for (const [idle, replicas, max] of [
   [0, 3, 11],
   [0, 1, 11],
   [10, 3, 14],
@@ -71,7 +71,7 @@ for (const [idle, replicas, most] of [
   test(`small cells leave the idle buffer host alone: ${replicas} replicas, ${idle} large notebooks`, async () => {
     const config = { ...SCENARIOS.cloud, replicas };
     const [old, now] = await measured(steady(idle), 'notebookos', 'hosts_peak', config);
-    assert.ok(old > most && now <= most, `${old}, ${now}`);
+    assert.ok(old > max && now <= max, `${old}, ${now}`);
   });
 
 test('a cell waits for its GPU while its state is too fresh to be loaded elsewhere', () => {

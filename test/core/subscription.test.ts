@@ -49,8 +49,8 @@ test('the ratio of a host is the largest over its dimensions; above the limit is
       const state = stateWith({ replicas, gpusPerHost, hosts: 9 });
       const host = hostOf(state, claims);
       const spec = [host.spec.cpuMillis, host.spec.memoryMb, host.spec.gpuMillis, host.spec.vramMb];
-      const ratios = spec.map((most, d) =>
-        most === 0 ? 0 : (claims[d]! + need[d]!) / most / replicas,
+      const ratios = spec.map((max, d) =>
+        max === 0 ? 0 : (claims[d]! + need[d]!) / max / replicas,
       );
       const wanted = vector(need[0]!, need[1]!, need[2]!, need[3]!);
       const ratio = ratioWith(state, host, wanted);

@@ -45,7 +45,7 @@ test('an unknown measure is refused with the one that was meant', () => {
 test('a plan has the fewest hosts that meet the target, and says how sure that is', async () => {
   const target = parseTarget('delay.p90<20s');
   const options = { trace: TRACE, policies: ['notebookos', 'reservation'], target };
-  const [ours, reserved] = await planHosts({ ...options, config: {}, seeds: 2, most: 64 });
+  const [ours, reserved] = await planHosts({ ...options, config: {}, seeds: 2, max: 64 });
   assert.is(ours!.values.length, 2);
   assert.ok(ours!.values.every((ms) => ms < 20_000));
   assert.ok(ours!.withOneLess === undefined || ours!.withOneLess < 2);
@@ -73,10 +73,10 @@ test('a record that is too small to plan by says what it lacks', () => {
 test('a target that no number of hosts meets is told as such', async () => {
   const target = parseTarget('delay.p50<1ms');
   const options = { trace: TRACE, policies: ['notebookos'], target, config: {}, seeds: 1 };
-  const [plan] = await planHosts({ ...options, most: 20 });
+  const [plan] = await planHosts({ ...options, max: 20 });
   assert.is(plan!.hosts, undefined);
   assert.ok(plan!.values[0]! >= 1);
-  const refused = await planHosts({ ...options, most: 1 }).catch((error) => error);
+  const refused = await planHosts({ ...options, max: 1 }).catch((error) => error);
   assert.instance(refused, NbosError);
   assert.match(refused.message, /have 3 replicas, and need as many hosts/);
 });
@@ -106,7 +106,7 @@ test('as many users fit as can work without waiting longer than they may', async
     trace,
     policies: ['fair'],
     hosts: 1,
-    mostWaitHours: 2,
+    maxWaitHours: 2,
     config,
     seeds: 1,
   });

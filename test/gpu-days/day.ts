@@ -36,14 +36,14 @@ export interface Day {
 }
 
 /** A day on one server. Every person's work fits the largest GPU when that is empty. */
-export function randomDay(seed: number, { mostPeople = 6, cells = 14 } = {}): Day {
+export function randomDay(seed: number, { maxPeople = 6, cells = 14 } = {}): Day {
   const dice = new Dice(seed);
   const isCrowded = seed % 2 === 0;
-  const people = Array.from({ length: dice.between(2, mostPeople) }, (_, at) => ({
+  const people = Array.from({ length: dice.between(2, maxPeople) }, (_, at) => ({
     isScript: at > 1 && dice.chance(30),
     isPinned: dice.chance(30),
   }));
-  const blocks = (most: number): number => BLOCK_MB * dice.between(1, most);
+  const blocks = (max: number): number => BLOCK_MB * dice.between(1, max);
   const load = (): MemoryStep => ({ to: 'load', mb: blocks(isCrowded ? 18 : 3) });
   const stepsOf = (): MemoryStep[] =>
     dice.of<MemoryStep[]>([

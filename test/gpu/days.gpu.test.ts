@@ -126,7 +126,7 @@ for (const seed of seedsWith(seedCount(2, 2), []))
     test,
     `the day of NBOS_SEED=${seed} is no worse here than as plain processes`,
     async () => {
-      const day = randomDay(seed, { mostPeople: 3, cells: 8 });
+      const day = randomDay(seed, { maxPeople: 3, cells: 8 });
       const fits = await fitsPlainly(day);
       const folder = mkdtempSync(join(tmpdir(), 'nbos-day-'));
       const lab = await Lab.up(1, ['timeSliceMs=1h', ...NOTHING_TO_SAVE]);

@@ -57,11 +57,11 @@ function isAbout(note: string, code: string): boolean {
 }
 
 /** The first lines in which two texts differ, as people read them. */
-export function firstLines({ plain, moved }: Difference, most = 4): string {
+export function firstLines({ plain, moved }: Difference, max = 4): string {
   const [left, right] = [plain.split('\n'), moved.split('\n')];
   let from = 0;
   while (left[from] === right[from]) from++;
   const part = (lines: string[], sign: string): string[] =>
-    lines.slice(from, from + most).map((line) => `    ${sign} ${line.slice(0, 150)}`);
+    lines.slice(from, from + max).map((line) => `    ${sign} ${line.slice(0, 150)}`);
   return [...part(left, '-'), ...part(right, '+')].join('\n');
 }

@@ -25,7 +25,7 @@ test('what a quorum reached is the largest number that a majority has', () => {
     fc.property(numbers, (reached) => {
       const config = configurationOf(reached.map((_, at) => at + 1));
       const found = reachedByQuorum(config, (id) => reached[id - 1]!);
-      const have = (least: number): number => reached.filter((number) => number >= least).length;
+      const have = (min: number): number => reached.filter((number) => number >= min).length;
       assert.ok(have(found) >= majority(reached.length));
       assert.ok(have(found + 1) < majority(reached.length));
     }),
@@ -101,8 +101,8 @@ test('a change that makes no sense is named', () => {
     ['remove', 1, 9, 'last-voter'],
     ['remove', 7, 9, 'not-a-member'],
   ];
-  for (const [type, member, most, mistake] of cases)
-    assert.is(changed(config, { type, member }, most), mistake);
+  for (const [type, member, max, mistake] of cases)
+    assert.is(changed(config, { type, member }, max), mistake);
 });
 
 test.run();

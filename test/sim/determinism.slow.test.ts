@@ -18,7 +18,7 @@ import { type RandomRun, randomRun } from '../random-run.ts';
 import { FIRST_SEED, seedCount } from '../seeds.ts';
 
 const HERE = fileURLToPath(import.meta.url);
-const MOST_EVENTS = 2_000_000;
+const MAX_EVENTS = 2_000_000;
 const SEEDS = Array.from({ length: seedCount(60) }, (_, index) => FIRST_SEED + index);
 
 function inAnotherProcess(seed: number, folder: string): Promise<number | null> {
@@ -61,7 +61,7 @@ function journalOf({ trace, policy, config }: RandomRun): Entry[] {
   const observer = { before: () => undefined, after };
   engine = new Engine(trace, policy, config, observer, { facts: true });
   while (engine.advance(1_000, Number.POSITIVE_INFINITY))
-    assert.ok(entries.length < MOST_EVENTS, `a run of ${policy.name} does not end`);
+    assert.ok(entries.length < MAX_EVENTS, `a run of ${policy.name} does not end`);
   return entries;
 }
 

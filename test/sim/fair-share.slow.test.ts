@@ -129,14 +129,14 @@ test('a background cell gives way before its slice is over, and waits for all ot
 
 test("a background cell counts less against its user's share", () => {
   const lately = (background: number[]): number => {
-    let most = 0;
+    let max = 0;
     play(traceOf([TRAINING]), ONE_HOST, {
       background,
       onEvent: (_event, _effects, { core }) => {
-        most = Math.max(most, core.state.shares.get(0)?.lately ?? 0);
+        max = Math.max(max, core.state.shares.get(0)?.lately ?? 0);
       },
     });
-    return most;
+    return max;
   };
   assert.is(Math.round((100 * lately([0])) / lately([])), 25);
 });

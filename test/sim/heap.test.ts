@@ -14,7 +14,7 @@ interface Pending {
 class SortedList {
   readonly pending: Pending[] = [];
 
-  least(): Pending | undefined {
+  min(): Pending | undefined {
     return this.pending.sort(
       (x, y) => x.atMs - y.atMs || x.priority - y.priority || x.order - y.order,
     )[0];
@@ -43,7 +43,7 @@ test('leaves in the order of a sorted list, whatever the mix of pushes and pops'
             popBoth(heap, list);
           }
           assert.is(heap.size, list.pending.length);
-          assert.is(heap.peekAtMs(), list.least()?.atMs ?? Infinity);
+          assert.is(heap.peekAtMs(), list.min()?.atMs ?? Infinity);
         });
         while (list.pending.length > 0) popBoth(heap, list);
         assert.is(heap.pop(), false);
@@ -54,13 +54,13 @@ test('leaves in the order of a sorted list, whatever the mix of pushes and pops'
 });
 
 function popBoth(heap: EventHeap, list: SortedList): void {
-  const least = list.least();
+  const min = list.min();
   list.pending.shift();
-  assert.is(heap.pop(), least !== undefined);
-  if (least === undefined) return;
+  assert.is(heap.pop(), min !== undefined);
+  if (min === undefined) return;
   assert.equal(
     [heap.atMs, heap.kind, heap.a, heap.b],
-    [least.atMs, least.order, -least.order, least.order * 7],
+    [min.atMs, min.order, -min.order, min.order * 7],
   );
 }
 

@@ -26,7 +26,7 @@ test('waiting is divided by the days on which users work, and includes suspensio
 
 test('a plan locks nobody out, unless its target accepts such waits', async () => {
   const hostsFor = async (text: string) => {
-    const asked = { trace, config: CONFIG, seeds: 1, most: 4, target: parseTarget(text) };
+    const asked = { trace, config: CONFIG, seeds: 1, max: 4, target: parseTarget(text) };
     const plans = await planHosts({ ...asked, policies: ['notebookos', 'auto'] });
     return plans.map(({ policy, hosts }) => `${policy} ${hosts}`);
   };

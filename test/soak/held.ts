@@ -30,7 +30,7 @@ const UPLOADS = /^store\/\.parts\//;
 const PROBE_MS = 600_000;
 
 /** An agent starts up to so many threads for hashing when they are needed, and keeps them. */
-const MOST_THREADS = 4;
+const MAX_THREADS = 4;
 /** What the event loop of each thread has open. */
 const FILES_OF_THREAD = ['pipe:', 'pipe:', 'anon_inode:[eventfd]', 'anon_inode:[eventpoll]'];
 
@@ -54,7 +54,7 @@ export async function held(system: System): Promise<Held> {
   for (const { id, pid } of [{ id: 'gateway', pid: gateway.pid }, ...hosts]) {
     const open = openFiles(pid);
     const probe = await probed(system, pid);
-    for (let thread = 0; thread < Math.min(probe.threads, MOST_THREADS); thread++)
+    for (let thread = 0; thread < Math.min(probe.threads, MAX_THREADS); thread++)
       for (const kind of FILES_OF_THREAD) {
         const at = open.findIndex((name) => name.startsWith(kind));
         if (at !== -1) open.splice(at, 1);

@@ -18,7 +18,7 @@ const LAST_JOBS_MS = 600_000;
 
 interface Expected {
   readonly code: number;
-  readonly mostRuns: number;
+  readonly maxRuns: number;
   isAccepted?: true;
   isCancelled?: true;
   /** the first result that was shown */
@@ -115,14 +115,14 @@ export class SoakJobs {
       },
       LAST_JOBS_MS,
     );
-    const most = Math.max(...this.#terminals.map((name) => this.#runs(name)));
-    if (most !== 1) this.wrong.add(`the programs of terminals ran at most ${most} times, not once`);
+    const max = Math.max(...this.#terminals.map((name) => this.#runs(name)));
+    if (max !== 1) this.wrong.add(`the programs of terminals ran at most ${max} times, not once`);
   }
 
   async #submit(token: string): Promise<void> {
     const [name, code, retries] = [randomUUID(), pick([0, 0, 3]), pick([0, 2, 2])];
     const script = `printf . >> ${join(this.#folder, name)}; sleep ${pick([0, 1, 5])}; exit ${code}`;
-    const expected: Expected = { code, mostRuns: 1 + retries };
+    const expected: Expected = { code, maxRuns: 1 + retries };
     this.#jobs.set(name, expected);
     const response = await fetch(`${this.#system.url}/nbos/jobs`, {
       method: 'POST',
@@ -143,7 +143,7 @@ export class SoakJobs {
     const listed = new Map((await this.#list()).map((job) => [job.name, job]));
     for (const [name, expected] of this.#jobs) {
       const [job, runs] = [listed.get(name), this.#runs(name)];
-      if (runs > expected.mostRuns) this.wrong.add(`job ${job?.id} ran ${runs} times`);
+      if (runs > expected.maxRuns) this.wrong.add(`job ${job?.id} ran ${runs} times`);
       if (job === undefined) {
         if (expected.isAccepted && !expected.result) this.wrong.add(`job ${name} is lost`);
         continue;

@@ -37,7 +37,7 @@ const GPU_SIZES_MB = [4_096, 2_560];
 /** Longer than an unused HTTP connection stays open. */
 const POLL_MS = 15_000;
 /** What is still there after so many polls counts as left behind. */
-const MOST_POLLS = 10;
+const MAX_POLLS = 10;
 
 async function start(workspace: string, home: string, site: Site): Promise<System> {
   probeInto(workspace);
@@ -148,7 +148,7 @@ async function settled(system: System, isSettled: (now: Held, earlier: Held) => 
   for (let poll = 1; ; poll++) {
     await sleep(POLL_MS);
     const now = await held(system);
-    if (poll === MOST_POLLS || (earlier !== undefined && isSettled(now, earlier))) return now;
+    if (poll === MAX_POLLS || (earlier !== undefined && isSettled(now, earlier))) return now;
     earlier = now;
   }
 }
@@ -161,9 +161,9 @@ function tally(words: readonly string[]): string {
 function reportCells(notebooks: readonly Notebook[]): void {
   const outcomes = notebooks.flatMap((notebook) => notebook.outcomes);
   const times = notebooks.flatMap(({ replyMs }) => replyMs);
-  const [p50, p99, most] = [0.5, 0.99, 1].map((share) => percentile(times, share).toFixed(0));
+  const [p50, p99, max] = [0.5, 0.99, 1].map((share) => percentile(times, share).toFixed(0));
   console.log(`${outcomes.length} cells: ${tally(outcomes)}`);
-  console.log(`until the reply: median ${p50} ms, 99th percentile ${p99} ms, longest ${most} ms`);
+  console.log(`until the reply: median ${p50} ms, 99th percentile ${p99} ms, longest ${max} ms`);
   console.log(`woken from sleep: ${notebooks.reduce((sum, { wakes }) => sum + wakes, 0)} times`);
   for (const what of ['undos', 'forks', 'queues', 'debuggers', 'gpuCells'] as const)
     console.log(`${what} checked: ${notebooks.reduce((sum, each) => sum + each[what], 0)}`);
@@ -224,7 +224,7 @@ try {
   console.log(
     `${results.length} jobs, ended by: ${tally(results.map(({ cause }) => cause!))}; ${retries} retries`,
   );
-  console.log(`looking for leaks, for up to ${(MOST_POLLS * POLL_MS) / 1000} s`);
+  console.log(`looking for leaks, for up to ${(MAX_POLLS * POLL_MS) / 1000} s`);
   const after = await settled(system, (now) => growth(before, now).length === 0);
   reportHeld(before, after);
   await jobs.check();

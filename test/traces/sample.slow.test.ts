@@ -164,8 +164,8 @@ test('a sample stays within its peak, and one more session would not', () => {
     assert.is(sample(trace, { windowMs: 17.5 * HOUR_MS, peakGpus: 100, seed }).hash, cut.hash);
   }
   const wide = sample(trace, { windowMs: 17.5 * HOUR_MS, seed: 1 });
-  const most = sample(trace, { windowMs: 17.5 * HOUR_MS, seed: 1, peakGpus: 1e6 });
-  assert.is(most.hash, wide.hash, 'a limit that is never met leaves the window as it is');
+  const max = sample(trace, { windowMs: 17.5 * HOUR_MS, seed: 1, peakGpus: 1e6 });
+  assert.is(max.hash, wide.hash, 'a limit that is never met leaves the window as it is');
 });
 
 test('a sample takes the window it is told, the whole trace without one', () => {

@@ -200,11 +200,11 @@ export function checkConfig(config: Config): void {
     ['gatewayMinMs', 'gatewayMaxMs'],
     ['prewarmedMinMs', 'prewarmedMaxMs'],
   ] as const;
-  for (const [least, most] of pairs)
-    if (config[least] > config[most])
+  for (const [min, max] of pairs)
+    if (config[min] > config[max])
       throw new NbosError(
         'config-bad-value',
-        `${least} (${config[least]}) is above ${most} (${config[most]})`,
+        `${min} (${config[min]}) is above ${max} (${config[max]})`,
       );
   const widest = Math.max(config.gpusPerHost, ...config.hostTypes.map((type) => type.gpus));
   if (config.deviceIds && widest > MAX_DEVICES)

@@ -8,12 +8,12 @@ import { parseConfig } from './config.ts';
  * arguments only cause warnings, so that scripts which worked with an earlier release still run.
  */
 
-const MOST_REMEMBERED = 1_000;
+const MAX_REMEMBERED = 1_000;
 const warned = new Set<string>();
 
 function warnOnce(code: string, text: string): void {
   if (!warned.has(text)) process.emitWarning(text, { code });
-  if (warned.size < MOST_REMEMBERED) warned.add(text);
+  if (warned.size < MAX_REMEMBERED) warned.add(text);
 }
 
 export function warnOfUnknownKeys(where: string, given: object, known: readonly string[]): void {

@@ -19,14 +19,14 @@ const MIG_METRIC = 'DCGM_FI_PROF_GR_ENGINE_ACTIVE';
 /** GPU memory in use, in MiB. */
 const MEMORY_METRIC = 'DCGM_FI_DEV_FB_USED';
 const MB_PER_MIB = 1.048576;
-const MOST_MIB = Math.floor(MAX_GPU_MEMORY_MB / MB_PER_MIB);
+const MAX_MIB = Math.floor(MAX_GPU_MEMORY_MB / MB_PER_MIB);
 /**
  * A gap of more than this many sampling intervals between two GPU samples suggests a lost query or
  * an outage of the DCGM exporter.
  */
 export const GAP_SAMPLES = 5;
-const MOST_NAMES = 0xffff;
-const MOST_SECONDS = 1e11;
+const MAX_NAMES = 0xffff;
+const MAX_SECONDS = 1e11;
 /**
  * Labels that name the user or pod that holds a GPU, in order of preference. Prometheus renames the
  * exporter's `pod` label to `exported_pod` if it adds a `pod` label of its own.
@@ -80,7 +80,7 @@ export async function readUtilisation(
   const path = options.gpuMetrics;
   const samples = new Samples();
   const owners = new NameList('pods', 0xffffffff);
-  const gpus = new NameList('GPUs', MOST_NAMES);
+  const gpus = new NameList('GPUs', MAX_NAMES);
   const devices = new Map<number, Device>();
   const survey = new SiteSurvey();
   const memory = new MemorySamples();
@@ -89,7 +89,7 @@ export async function readUtilisation(
     const where = `${path}: ${seriesName(label) || `series ${position + 1}`}`;
     if (label('__name__') === MEMORY_METRIC) {
       const name = ownerOf(label);
-      readValues(context, series['values'], where, MOST_MIB, (timeMs, mib) => {
+      readValues(context, series['values'], where, MAX_MIB, (timeMs, mib) => {
         const mb = Math.round(mib * MB_PER_MIB);
         survey.addMemory(isUnassigned(name) ? '' : name, mb);
         memory.add(name, timeMs, mb);
@@ -224,7 +224,7 @@ function readValues(
   const expected = `a time in seconds and a value from 0 to ${full}`;
   for (const [index, sample] of values.entries()) {
     const [seconds = -1, value = -1] = Array.isArray(sample) ? sample.map(Number) : [];
-    if (seconds >= 0 && seconds < MOST_SECONDS && value >= 0 && value <= full) {
+    if (seconds >= 0 && seconds < MAX_SECONDS && value >= 0 && value <= full) {
       onSample(Math.round(seconds * MS_PER_S), value);
       continue;
     }

@@ -8,7 +8,7 @@ export const MS_PER_S = 1_000;
 const MILLIS = 1_000;
 /** Tolerance for the floating-point error of multiplying a decimal GPU count by 1,000. */
 const EPSILON = 1e-6;
-export const MOST_GPUS = 1_000_000;
+export const MAX_GPUS = 1_000_000;
 
 /**
  * Converts a GPU count to thousandths of a GPU. A count below 1 is rounded up to a thousandth, and
@@ -29,7 +29,7 @@ export function gpuMillisOf(gpus: number, notes: NoteList, where: () => string):
 
 /** Reads the GPU count in column `c` of the row, in thousandths of a GPU. The count may be 0. */
 export function rowGpuMillis(row: TableRow, c: number, notes: NoteList): number {
-  const gpus = row.number(c, 0, MOST_GPUS);
+  const gpus = row.number(c, 0, MAX_GPUS);
   if (gpus === Math.floor(gpus)) return gpus * MILLIS;
   return gpuMillisOf(gpus, notes, () => row.where(c));
 }

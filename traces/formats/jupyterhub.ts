@@ -33,7 +33,7 @@ const CELL_STREAM = 0x68756273;
  * Limit on the total hours of notebook servers in a log imported without GPU metrics. Synthetic
  * cells are generated for those hours, and more would not fit into memory.
  */
-const MOST_ESTIMATED_HOURS = 1e7;
+const MAX_ESTIMATED_HOURS = 1e7;
 
 interface ServerEvent {
   readonly atMs: number;
@@ -141,10 +141,10 @@ function addEstimated(
   const shape = vectorForGpus(serverGpus * 1_000);
   const hours =
     serverRuns.reduce((sum, { startMs, endMs }) => sum + endMs - startMs, 0) / 3_600_000;
-  if (hours > MOST_ESTIMATED_HOURS)
+  if (hours > MAX_ESTIMATED_HOURS)
     throw new NbosError(
       'trace-bad-value',
-      `${path}: its servers ran for ${Math.round(hours)} hours; expected at most ${MOST_ESTIMATED_HOURS}`,
+      `${path}: its servers ran for ${Math.round(hours)} hours; expected at most ${MAX_ESTIMATED_HOURS}`,
       'Check its times, or take a part of the log.',
     );
   for (const [index, { id, user, startMs, endMs }] of serverRuns.entries()) {

@@ -1,6 +1,6 @@
 import type { Header } from '../tables/header.ts';
 import { type Json, memberAt } from '../tables/json.ts';
-import { MOST_GPUS } from './fields.ts';
+import { MAX_GPUS } from './fields.ts';
 import { type GpuRemark, migShare, noteGpuName } from './gpu-names.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { type Head, headOf } from './jobs/headers.ts';
@@ -70,7 +70,7 @@ function gpusOf(pod: Json): number {
   const sidecars = inits.filter((init) => at(init, 'restartPolicy') === 'Always');
   const phases = [[...listAt(pod, 'spec.containers'), ...sidecars], ...inits.map((init) => [init])];
   return phases.reduce(
-    (most, phase) => Math.max(most, sumOf(phase, (name) => meaningOf(name).gpus) ?? 0),
+    (max, phase) => Math.max(max, sumOf(phase, (name) => meaningOf(name).gpus) ?? 0),
     0,
   );
 }
@@ -152,7 +152,7 @@ const PODS: JobFormat = {
         const { remark } = meaningOf(name);
         if (remark !== undefined) noteGpuName(notes, remark, name, row.where(resources));
       }
-      return row.number(gpus, 0, MOST_GPUS);
+      return row.number(gpus, 0, MAX_GPUS);
     };
   },
 };

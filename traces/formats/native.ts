@@ -31,7 +31,7 @@ import { noteTable, rowShape } from './fields.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 
 const TABLES = [SESSIONS_FILE, CELLS_FILE] as const;
-const MOST_INDEX = 0xfffffffe;
+const MAX_INDEX = 0xfffffffe;
 const SESSION_COLUMNS = {
   required: NATIVE_SESSION_COLUMNS.slice(0, 3),
   optional: [...NATIVE_SESSION_COLUMNS.slice(3), GPU_MEMORY_COLUMN],
@@ -212,7 +212,7 @@ export function cellReader(
     const id = plain(row.text(0));
     const session = builder.sessionOf(id);
     if (session === undefined) row.fail(0, 'a session of sessions.csv');
-    const index = row.integer(1, 0, MOST_INDEX);
+    const index = row.integer(1, 0, MAX_INDEX);
     const submitMs = row.integer(2);
     const before = lastIndex.get(session) ?? -1;
     const previous = lastSubmit.get(session) ?? builder.sessionStart(session);

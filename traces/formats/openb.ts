@@ -10,8 +10,8 @@ const MB_PER_MIB = 1.048576;
  * Alibaba's pod and node lists give no GPU memory, so both are assumed to have this much per GPU.
  */
 const VRAM_MB_PER_GPU = 16_000;
-const MOST_MIB = 1e9;
-const MOST_GPUS = 100_000;
+const MAX_MIB = 1e9;
+const MAX_GPUS = 100_000;
 const PRICE_PER_GPU_HOUR = 24.48 / 8;
 
 const pods = jobImporter('openb', JOB_FORMATS.openb);
@@ -33,8 +33,8 @@ export async function readOpenbNodes(path: string): Promise<HostType[]> {
   const kinds = new Map<string, { count: number; type: Omit<HostType, 'name' | 'maxHosts'> }>();
   await readTable(path, { required: NODE_COLUMNS }, (row) => {
     const cpuMillis = row.integer(1);
-    const memoryMb = Math.round(row.number(2, 0, MOST_MIB) * MB_PER_MIB);
-    const gpus = row.integer(3, 0, MOST_GPUS);
+    const memoryMb = Math.round(row.number(2, 0, MAX_MIB) * MB_PER_MIB);
+    const gpus = row.integer(3, 0, MAX_GPUS);
     const gpuType = row.text(4);
     const vramMb = gpus * VRAM_MB_PER_GPU;
     const pricePerHour = gpus * PRICE_PER_GPU_HOUR;

@@ -14,10 +14,10 @@ import { addSampledSession, intervalOf, Samples } from './samples.ts';
 const GPU_FILE = 'gpu.csv';
 const CPU_FILE = 'cpu.csv';
 const MEMORY_FILE = 'memory.csv';
-const MOST_NAMES = 0xffff;
+const MAX_NAMES = 0xffff;
 /** Largest accepted timestamp in seconds. A larger one is probably in ms, and is rejected. */
-const MOST_SECONDS = 1e11;
-const MOST_VALUE = 1e18;
+const MAX_SECONDS = 1e11;
+const MAX_VALUE = 1e18;
 
 /**
  * Imports pods' utilisation samples, as exported by a monitoring system. A session ends after a
@@ -30,7 +30,7 @@ async function read(context: ImportContext): Promise<Imported> {
   const progress = joinProgress(files, context.onProgress);
   const [gpuPath, cpuPath, memoryPath] = files as [string, string, string];
   const pods = new NameList('pods', 0xffffffff);
-  const gpus = new NameList('GPU names', MOST_NAMES);
+  const gpus = new NameList('GPU names', MAX_NAMES);
   const gpuSamples = new Samples();
   const gpuTable = await readTable(
     gpuPath,
@@ -55,7 +55,7 @@ async function read(context: ImportContext): Promise<Imported> {
       file,
       { required: ['timestamp', 'pod', 'value'] },
       (row) => {
-        row.number(2, 0, MOST_VALUE);
+        row.number(2, 0, MAX_VALUE);
         readPod(row, pods, samples);
         samples.gpu.push(0);
       },
@@ -81,7 +81,7 @@ async function read(context: ImportContext): Promise<Imported> {
 
 function readPod(row: TableRow, pods: NameList, samples: Samples): void {
   const dated = row.instant(0);
-  const ms = dated >= 0 ? dated : Math.round(row.number(0, 0, MOST_SECONDS) * MS_PER_S);
+  const ms = dated >= 0 ? dated : Math.round(row.number(0, 0, MAX_SECONDS) * MS_PER_S);
   if (row.isEmpty(1)) row.fail(1, 'a pod');
   samples.timeMs.push(ms);
   samples.pod.push(pods.numberOf(row.text(1)));

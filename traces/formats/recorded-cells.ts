@@ -3,14 +3,14 @@ import { vectorForGpus } from '../../core/state/resources.ts';
 import { TraceBuilder } from '../native/build.ts';
 import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
-import { MOST_GPUS, MS_PER_S } from './fields.ts';
+import { MAX_GPUS, MS_PER_S } from './fields.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { headOf } from './jobs/headers.ts';
 import { SiteSurvey } from './site.ts';
 
 const VERSION = 1;
 const COLUMNS = 'nbos_cells user kernel cell start end gpu_use gpus gpu_mb'.split(' ');
-const MOST_SECONDS = 1e11;
+const MAX_SECONDS = 1e11;
 
 interface Cell {
   readonly startMs: number;
@@ -36,11 +36,11 @@ async function readKernels(
   const onRow = (row: TableRow): void => {
     if (row.integer(0) !== VERSION) row.fail(0, `version ${VERSION} of the recorder`);
     const [user, id, number, use] = [row.text(1), row.text(2), row.integer(3), row.text(6)];
-    const start = row.number(4, 0, MOST_SECONDS);
+    const start = row.number(4, 0, MAX_SECONDS);
     const startMs = Math.round(start * MS_PER_S);
-    const endMs = Math.round(row.number(5, start, MOST_SECONDS) * MS_PER_S);
+    const endMs = Math.round(row.number(5, start, MAX_SECONDS) * MS_PER_S);
     if (!['yes', 'no', 'maybe'].includes(use)) row.fail(6, 'yes, no or maybe');
-    const gpus = use === 'no' ? 0 : row.integer(7, 1, MOST_GPUS);
+    const gpus = use === 'no' ? 0 : row.integer(7, 1, MAX_GPUS);
     survey.addMemory(id, row.number(8, 0, MAX_GPU_MEMORY_MB));
     const kernel = kernels.get(id) ?? { user, startMs, endMs, cells: new Map<number, Cell>() };
     kernels.set(id, kernel);

@@ -10,8 +10,8 @@ const TICK_MS = 60_000;
 const MB_PER_GB = 1_000;
 const ANY_GPU = 'ANY_GPU';
 const SAMPLE_STREAM = 0x73616d70;
-const MOST_TICKS = 1e9;
-const MOST = 1e12;
+const MAX_TICKS = 1e9;
+const MAX = 1e12;
 
 type Json = Record<string, unknown>;
 
@@ -187,23 +187,17 @@ function shapeOf(request: Json, gpuMillis: number, where: string): ResourceVecto
 }
 
 function ticks(holder: Json, name: string, where: string): number {
-  return Math.round(quantity(holder, name, where, undefined, MOST_TICKS) * TICK_MS);
+  return Math.round(quantity(holder, name, where, undefined, MAX_TICKS) * TICK_MS);
 }
 
 /** Reads a numeric field in 0 … `most`. `missing` is its default. */
-function quantity(
-  holder: Json,
-  name: string,
-  where: string,
-  missing?: number,
-  most = MOST,
-): number {
+function quantity(holder: Json, name: string, where: string, missing?: number, max = MAX): number {
   const value = holder[name] ?? missing;
-  if (typeof value !== 'number' || !(value >= 0 && value <= most))
+  if (typeof value !== 'number' || !(value >= 0 && value <= max))
     badMember(
       `${where}.${name}`,
       value,
-      most === MOST ? 'a number of at least 0' : `a number from 0 to ${most}`,
+      max === MAX ? 'a number of at least 0' : `a number from 0 to ${max}`,
     );
   return value;
 }

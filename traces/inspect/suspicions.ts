@@ -25,7 +25,7 @@ export interface TraceWarning {
 
 const SECOND_MS = 1_000;
 /** A user or session needs at least this many submissions to be reported as cron-like. */
-const LEAST_SUBMISSIONS = 100;
+const MIN_SUBMISSIONS = 100;
 /**
  * A user or session is reported as cron-like only if at least this fraction of its cell submissions
  * are followed by another one after the same fixed interval.
@@ -36,9 +36,9 @@ const PERIODIC_SHARE = 0.5;
  * than random submissions at the same rate would have.
  */
 const OVER_CHANCE = 5;
-const LEAST_PERIOD_MS = 60 * SECOND_MS;
+const MIN_PERIOD_MS = 60 * SECOND_MS;
 const TOLERANCE_MS = 1.5 * SECOND_MS;
-const MOST_NAMED = 3;
+const MAX_NAMED = 3;
 
 /** Warnings that a trace does not look like human work, or cannot run on the cluster. */
 export function warningsOf(trace: Trace, cluster?: ClusterSize): TraceWarning[] {
@@ -113,8 +113,8 @@ function cronWarnings(trace: Trace): TraceWarning[] {
     if (period > 0) found.push(`${name} every ${Math.round(period / SECOND_MS)} s`);
   }
   if (found.length === 0) return [];
-  const more = found.length > MOST_NAMED ? ` and ${found.length - MOST_NAMED} more` : '';
-  const named = found.slice(0, MOST_NAMED).join(', ');
+  const more = found.length > MAX_NAMED ? ` and ${found.length - MAX_NAMED} more` : '';
+  const named = found.slice(0, MAX_NAMED).join(', ');
   return [
     { code: 'cron-like', message: `submits like clockwork, not like people: ${named}${more}` },
   ];
@@ -124,7 +124,7 @@ function* sourcesOf(trace: Trace): Generator<[string, Float64Array]> {
   const { sessions, cells, users } = trace;
   // If the trace lists jobs without user names, test all its submit times together for a period.
   if (users.length === 1 && cells.jobs === undefined && jobNames(trace) !== undefined) {
-    if (cells.count >= LEAST_SUBMISSIONS) yield ['the trace', cells.submitMs.slice().sort()];
+    if (cells.count >= MIN_SUBMISSIONS) yield ['the trace', cells.submitMs.slice().sort()];
     return;
   }
   const byUser = new Map<number, number[]>();
@@ -132,7 +132,7 @@ function* sourcesOf(trace: Trace): Generator<[string, Float64Array]> {
     const [from, to] = [sessions.firstCell[s]!, sessions.firstCell[s + 1]!];
     const user = sessions.user[s]!;
     if (user === 0) {
-      if (to - from >= LEAST_SUBMISSIONS)
+      if (to - from >= MIN_SUBMISSIONS)
         yield [`session "${sessions.ids[s]}"`, cells.submitMs.slice(from, to).sort()];
       continue;
     }
@@ -141,7 +141,7 @@ function* sourcesOf(trace: Trace): Generator<[string, Float64Array]> {
     for (let c = from; c < to; c++) submits.push(cells.submitMs[c]!);
   }
   for (const [user, submits] of byUser) {
-    if (submits.length >= LEAST_SUBMISSIONS)
+    if (submits.length >= MIN_SUBMISSIONS)
       yield [`user "${users[user]}"`, Float64Array.from(submits).sort()];
   }
 }
@@ -152,7 +152,7 @@ function periodOf(submits: Float64Array): number {
   let best = 0;
   for (let i = 1; i < submits.length; i++) {
     const gap = Math.round((submits[i]! - submits[i - 1]!) / SECOND_MS) * SECOND_MS;
-    if (gap < LEAST_PERIOD_MS) continue;
+    if (gap < MIN_PERIOD_MS) continue;
     const count = (counts.get(gap) ?? 0) + 1;
     counts.set(gap, count);
     if (count > (counts.get(best) ?? 0)) best = gap;
@@ -211,10 +211,10 @@ export function oversizeWarnings(trace: Trace, gpusPerHost: number): TraceWarnin
   const oversize = cells.shape.filter(isLarge).length;
   const large = sessions.shape.filter(isLarge).length;
   if (oversize === 0 && large === 0) return [];
-  const most = shapes.reduce((gpus, { gpuMillis }) => Math.max(gpus, gpuMillis / 1000), 0);
+  const max = shapes.reduce((gpus, { gpuMillis }) => Math.max(gpus, gpuMillis / 1000), 0);
   const message =
     `${oversize} cells and ${large} sessions need more than the ${gpusPerHost} GPUs of a host, up ` +
-    `to ${most}: only policies with a container for each cell, such as batch-fcfs, spread them ` +
+    `to ${max}: only policies with a container for each cell, such as batch-fcfs, spread them ` +
     'over several hosts. For others use --oversize drop, or larger hosts with --gpus-per-host';
   return [{ code: 'oversize', message }];
 }

@@ -90,8 +90,8 @@ export interface TraceMeta {
 const NO_UTILIZATION = 255;
 const NO_STATE = -1;
 const UNKNOWN_SHAPE = 0xffffffff;
-const MOST_SHORT = 0xffff;
-const MOST_WORD = 0xffffffff;
+const MAX_SHORT = 0xffff;
+const MAX_WORD = 0xffffffff;
 
 /**
  * Builds a `Trace` from sessions and cells that are added in any order. It sorts sessions by start
@@ -125,10 +125,10 @@ export class TraceBuilder {
   readonly #dueIn = new RareColumn<number>(-1);
 
   readonly #shapes = new ShapeList();
-  readonly #gpuTypes = new NameList('GPU types', MOST_SHORT);
-  readonly #users = new NameList('users', MOST_WORD);
-  readonly #models = new NameList('models', MOST_SHORT);
-  readonly #datasets = new NameList('data sets', MOST_SHORT);
+  readonly #gpuTypes = new NameList('GPU types', MAX_SHORT);
+  readonly #users = new NameList('users', MAX_WORD);
+  readonly #models = new NameList('models', MAX_SHORT);
+  readonly #datasets = new NameList('data sets', MAX_SHORT);
 
   get sessionCount(): number {
     return this.#ids.length;

@@ -87,11 +87,11 @@ export class TraceCopy {
   /** Whether session `s` requests more resources than the maximum over its cells. */
   claimsMore(s: number): boolean {
     const { sessions, cells, shapes } = this.#trace;
-    let most: Readonly<ResourceVector> = shapes[cells.shape[sessions.firstCell[s]!]!]!;
+    let max: Readonly<ResourceVector> = shapes[cells.shape[sessions.firstCell[s]!]!]!;
     for (let c = sessions.firstCell[s]!; c < sessions.firstCell[s + 1]!; c++) {
-      most = maxOf(most, shapes[cells.shape[c]!]!);
+      max = maxOf(max, shapes[cells.shape[c]!]!);
     }
-    return !equalVectors(most, shapes[sessions.shape[s]!]!);
+    return !equalVectors(max, shapes[sessions.shape[s]!]!);
   }
 
   /**

@@ -12,15 +12,15 @@ export class NameList {
   /** cache of recently seen names' numbers, indexed by a hash of their bytes */
   readonly #recent = new Uint32Array(RECENT_NAMES);
   readonly #what: string;
-  readonly #most: number;
+  readonly #max: number;
 
   /**
    * @param what plural noun for the names, such as 'users', used in the error message
    * @param most maximum number of distinct names, including the empty name
    */
-  constructor(what: string, most: number) {
+  constructor(what: string, max: number) {
     this.#what = what;
-    this.#most = most;
+    this.#max = max;
   }
 
   /**
@@ -30,10 +30,10 @@ export class NameList {
   numberOf(name: string): number {
     const known = this.#numbers.get(name);
     if (known !== undefined) return known;
-    if (this.names.length >= this.#most)
+    if (this.names.length >= this.#max)
       throw new NbosError(
         'trace-bad-value',
-        `more than ${this.#most - 1} different ${this.#what}`,
+        `more than ${this.#max - 1} different ${this.#what}`,
         'Group them into fewer names.',
       );
     this.#numbers.set(name, this.names.length);
@@ -119,8 +119,8 @@ export class Renumbering {
   }
 }
 
-const MOST_PREFIXES = 8;
-const MOST_DIGITS = 7;
+const MAX_PREFIXES = 8;
+const MAX_DIGITS = 7;
 const DIGIT_0 = 48;
 
 /**
@@ -139,7 +139,7 @@ export class SeenOnce {
   seen(text: string): boolean {
     let at = text.length;
     let number = 0;
-    for (let unit = 1; at > 0 && text.length - at < MOST_DIGITS; at--, unit *= 10) {
+    for (let unit = 1; at > 0 && text.length - at < MAX_DIGITS; at--, unit *= 10) {
       const digit = text.charCodeAt(at - 1) - DIGIT_0;
       if (digit < 0 || digit > 9) break;
       number += digit * unit;
@@ -164,7 +164,7 @@ export class SeenOnce {
       const isSame = known.digits === digits && known.prefix.length === length;
       if (isSame && text.startsWith(known.prefix)) return known.bits;
     }
-    if (this.#numbers.length >= MOST_PREFIXES) return undefined;
+    if (this.#numbers.length >= MAX_PREFIXES) return undefined;
     const bits = new Uint32Array(Math.ceil(10 ** digits / 32));
     this.#numbers.push({ prefix: text.slice(0, length), digits, bits });
     return bits;

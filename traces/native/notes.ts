@@ -6,7 +6,7 @@ const GPU_MILLI_MS_PER_HOUR = 3_600_000_000;
  * Once an import has this many distinct warnings, warnings about further GPU resource or label
  * names are merged instead of being listed name by name.
  */
-const MOST_NOTES = 50;
+const MAX_NOTES = 50;
 
 /**
  * The ways in which an import can alter the source's GPU-hours: the wording for the note, and
@@ -94,7 +94,7 @@ export class NoteList {
    */
   addForName(code: string, name: string, message: string, first: string): void {
     const shown = JSON.stringify(name.slice(0, 80));
-    const hasRoom = this.#notes.size < MOST_NOTES || this.#notes.has(`${code} ${shown}`);
+    const hasRoom = this.#notes.size < MAX_NOTES || this.#notes.has(`${code} ${shown}`);
     const subject = hasRoom ? shown : 'a further name';
     this.add(`${code} ${subject}`, `${subject} ${message}`, first);
   }

@@ -4,7 +4,7 @@ import { TraceCopy } from './copy.ts';
 import type { Trace } from './trace.ts';
 
 const DAY_MS = 86_400_000;
-const MOST_SHIFT_MS = 7_200_000;
+const MAX_SHIFT_MS = 7_200_000;
 
 /** Groups sessions by user. A session without a user counts as a user of its own. */
 export function sessionsByUser({ sessions }: Trace): number[][] {
@@ -51,9 +51,9 @@ export function withMoreUsers(trace: Trace, count: number, seed: number): Trace 
   const first = Math.floor(uniform() * users.length);
   const copy = new TraceCopy(trace, new TraceBuilder());
   for (let s = 0; s < trace.sessions.count; s++) copy.session(s, {});
-  const mostShiftMs = MOST_SHIFT_MS * Math.min(1, trace.endMs / DAY_MS);
+  const maxShiftMs = MAX_SHIFT_MS * Math.min(1, trace.endMs / DAY_MS);
   for (let user = 0; user < count; user++) {
-    const shiftMs = Math.round((2 * uniform() - 1) * mostShiftMs);
+    const shiftMs = Math.round((2 * uniform() - 1) * maxShiftMs);
     const laterMs = shiftMs < 0 ? shiftMs + trace.endMs : shiftMs;
     for (const s of users[(first + user) % users.length]!)
       for (const byMs of [laterMs, laterMs - trace.endMs])

@@ -14,7 +14,7 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 
-type Range = readonly [leastMs: number, mostMs: number];
+type Range = readonly [minMs: number, maxMs: number];
 type LogNormal = readonly [medianMs: number, sigma: number];
 
 /** Run time of a cell. The mean of 6 s is JuNE's; the distribution is an assumption. */
@@ -237,8 +237,8 @@ function endOf(cells: readonly Cell[]): number {
   return submitMs + durationMs;
 }
 
-function within([leastMs, mostMs]: Range, uniform: Uniform): number {
-  return Math.round(leastMs + (mostMs - leastMs) * uniform());
+function within([minMs, maxMs]: Range, uniform: Uniform): number {
+  return Math.round(minMs + (maxMs - minMs) * uniform());
 }
 
 function logNormal([medianMs, sigma]: LogNormal, uniform: Uniform): number {

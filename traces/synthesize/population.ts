@@ -79,10 +79,8 @@ export function synthesizePopulation(request: PopulationRequest): Trace {
  * 30 days if the trace is longer.
  */
 function drawLimits({ sessions, hours }: PopulationRequest, uniform: () => number): Float64Array {
-  const most = Math.min(hours, FILE_HOURS) * 60 - START_PAD_MIN - 1;
-  return Float64Array.from({ length: sessions }, () =>
-    Math.floor(most * (0.93 + 0.07 * uniform())),
-  );
+  const max = Math.min(hours, FILE_HOURS) * 60 - START_PAD_MIN - 1;
+  return Float64Array.from({ length: sessions }, () => Math.floor(max * (0.93 + 0.07 * uniform())));
 }
 
 function drawTimes(

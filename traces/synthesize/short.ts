@@ -17,7 +17,7 @@ export interface WindowRequest {
   readonly seed: number;
   readonly gapFactor: number;
   readonly peakGpus: number | undefined;
-  readonly busyShare: readonly [least: number, most: number] | undefined;
+  readonly busyShare: readonly [min: number, max: number] | undefined;
 }
 
 const HOUR_MS = 3_600_000;
@@ -119,15 +119,15 @@ function drawWindow(
 
 class Misses {
   count = 0;
-  least = Number.POSITIVE_INFINITY;
-  most = Number.NEGATIVE_INFINITY;
+  min = Number.POSITIVE_INFINITY;
+  max = Number.NEGATIVE_INFINITY;
   fewest = Number.POSITIVE_INFINITY;
   largest = 0;
 
   note(share: number, sessions: number): void {
     this.count++;
-    this.least = Math.min(this.least, share);
-    this.most = Math.max(this.most, share);
+    this.min = Math.min(this.min, share);
+    this.max = Math.max(this.max, share);
     this.fewest = Math.min(this.fewest, sessions);
     this.largest = Math.max(this.largest, sessions);
   }
@@ -184,7 +184,7 @@ function refuse({ sessions, peakGpus, busyShare, hours }: WindowRequest, misses:
     misses.count === 0
       ? 'no window holds as many sessions'
       : `${misses.count} draws have ${misses.fewest} to ${misses.largest} sessions, ` +
-        `${percent(misses.least)} to ${percent(misses.most)} busy`;
+        `${percent(misses.min)} to ${percent(misses.max)} busy`;
   throw new NbosError(
     'trace-unreachable',
     `no draw meets ${wanted.join(', ')}: ${found}`,

@@ -27,14 +27,14 @@ export interface SynthesisRequest {
    * Accepted range, within 0 … 1, for the fraction of reserved GPU time in which cells run. Allowed
    * only for traces shorter than 720 hours.
    */
-  readonly busyShare?: readonly [least: number, most: number] | undefined;
+  readonly busyShare?: readonly [min: number, max: number] | undefined;
 }
 
-const MOST_HOURS = 1_000_000;
-const MOST_SESSIONS = 10_000_000;
-const MOST_CELLS = 4_000_000_000;
+const MAX_HOURS = 1_000_000;
+const MAX_SESSIONS = 10_000_000;
+const MAX_CELLS = 4_000_000_000;
 /** A user's day has about 150 cells, so the largest trace of people has about 15 million. */
-const MOST_USER_DAYS = 100_000;
+const MAX_USER_DAYS = 100_000;
 
 /**
  * Generates a workload from a seed, with the distributions, correlations and burstiness of one of
@@ -58,15 +58,15 @@ export function synthesize(request: SynthesisRequest): Trace {
       'usage',
       `--profile: expected one of ${PROFILE_NAMES.join(', ')}, found "${request.profile}"`,
     );
-  requireRange('--sessions', sessions, 1, MOST_SESSIONS, true);
-  requireRange('--hours', hours, 1, MOST_HOURS, false);
+  requireRange('--sessions', sessions, 1, MAX_SESSIONS, true);
+  requireRange('--hours', hours, 1, MAX_HOURS, false);
   requireRange('--seed', seed, 0, Number.MAX_SAFE_INTEGER, true);
   requireRange('gap factor', gapFactor, 0, 1000, false);
   if (isPeopleName(request.profile)) return people(request.profile, request);
   if (request.runFactor !== undefined)
     throw new NbosError('usage', '--run-factor needs a profile of a lab or class', 'Leave it out.');
   const profile = PROFILES[request.profile];
-  if (cells !== undefined) requireRange('--cells', cells, sessions, MOST_CELLS, true);
+  if (cells !== undefined) requireRange('--cells', cells, sessions, MAX_CELLS, true);
   const { peakGpus, busyShare } = request;
   if (hours >= FILE_HOURS) {
     if (peakGpus !== undefined || busyShare !== undefined) refuse('peak and busy share', 'below');
@@ -85,7 +85,7 @@ function people(profile: PeopleName, request: SynthesisRequest): Trace {
       'Set its size with --users and --hours.',
     );
   const days = Math.ceil(hours / 24);
-  requireRange('users times days', users * days, 1, MOST_USER_DAYS, true);
+  requireRange('users times days', users * days, 1, MAX_USER_DAYS, true);
   requireRange('--run-factor', runFactor, 0.1, 1000, false);
   return synthesizePeople({ profile, users, days, seed, gapFactor, runFactor });
 }

@@ -31,10 +31,10 @@ export interface Header {
 }
 
 const SEPARATORS = [',', ';', '\t', '|'] as const;
-const MOST_SAMPLED_ROWS = 200;
+const MAX_SAMPLED_ROWS = 200;
 const HEAD_CHARACTERS = 65_536;
 /** The header must be within this many lines; titles and blank lines may precede it. */
-const MOST_LINES_ABOVE = 20;
+const MAX_LINES_ABOVE = 20;
 
 /** Reads the start of a file, about HEAD_CHARACTERS long. The last line may be cut off. */
 export async function readHead(path: string): Promise<string> {
@@ -50,7 +50,7 @@ export async function readHead(path: string): Promise<string> {
 export function headersIn(head: string): Header[] {
   const headers: Header[] = [];
   const lines = head.split('\n');
-  for (const [at, text] of lines.slice(0, MOST_LINES_ABOVE).entries()) {
+  for (const [at, text] of lines.slice(0, MAX_LINES_ABOVE).entries()) {
     const line = text.trimEnd();
     if (line === '' || /^sep=.$/i.test(line)) continue;
     const separator = separatorOf(line);
@@ -71,7 +71,7 @@ export function headersIn(head: string): Header[] {
 
 /** Infers the decimal separator. If the numbers are ambiguous, assumes '.' except in ';' files. */
 export function markIn(lines: readonly string[], separator: Separator): DecimalMark {
-  const rows = lines.slice(0, MOST_SAMPLED_ROWS);
+  const rows = lines.slice(0, MAX_SAMPLED_ROWS);
   const fields = rows.flatMap((line) => splitLine(line.trimEnd(), separator));
   const mark = decimalMarkIn(fields);
   return mark === 'unclear' && separator !== ';' ? '.' : mark;
@@ -81,8 +81,8 @@ export function markIn(lines: readonly string[], separator: Separator): DecimalM
 export function separatorOf(line: string): Separator {
   const bare = line.replaceAll(/"[^"]*"/g, '');
   const counts = SEPARATORS.map((separator) => bare.split(separator).length - 1);
-  const most = Math.max(...counts);
-  if (most > 0) return SEPARATORS[counts.indexOf(most)]!;
+  const max = Math.max(...counts);
+  if (max > 0) return SEPARATORS[counts.indexOf(max)]!;
   return /\S\s+\S/.test(bare) ? ' ' : ',';
 }
 

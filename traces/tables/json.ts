@@ -13,7 +13,7 @@ type JsonTable = Pick<Header, 'json' | 'list' | 'parseLine'>;
 const SAMPLED_OBJECTS = 100;
 /** If a JSON row contains an array, this many of its elements become columns (`list.0`, …). */
 const ELEMENTS_NAMED = 8;
-const MOST_COLUMNS = 10_000;
+const MAX_COLUMNS = 10_000;
 /** Preferred names of the array of rows. Otherwise the longest array is used. */
 const USUAL_LISTS = ['sessions', 'items', 'jobs'];
 const SURELY_LONGEST = 1_000;
@@ -67,10 +67,10 @@ export async function jsonHeader(
   const name = (value: unknown, steps: readonly string[]): void => {
     const isNested = typeof value === 'object' && value !== null;
     if (!isNested || Array.isArray(value)) paths.set(steps.join('.'), steps);
-    if (paths.size > MOST_COLUMNS)
+    if (paths.size > MAX_COLUMNS)
       throw new NbosError(
         'trace-bad-header',
-        `${path}: its objects have more than ${MOST_COLUMNS} different members`,
+        `${path}: its objects have more than ${MAX_COLUMNS} different members`,
         'Expected one object for each job, all with the same members.',
       );
     if (!isNested) return;

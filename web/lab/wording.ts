@@ -63,14 +63,14 @@ function savedText({ state, variables }: NotebookStatus): string {
 export function summaryOf(status: NotebookStatus): string[] {
   const { gpuMemory, hours } = status;
   const saved = status.loss ? 'Cell lost' : savedText(status);
-  const most = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
+  const max = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
   return [
     stateText(status),
     ...(gpuMemory === null ? [] : [`${memoryText(gpuMemory)}${gpuMemory.parked ? ' parked' : ''}`]),
     saved,
     // A segment of its own, so that a narrow toolbar hides only the reason.
     saved === SAVING_LABELS.pinned ? briefly(status.variables.pin) : '',
-    hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${most} h`,
+    hours.left === 0 ? 'No GPU-hours left' : `${hoursText(hours.used)}${max} h`,
     status.memory ? `RAM ${sizeText(status.memory.mb)}` : '',
   ].filter(Boolean);
 }
@@ -92,8 +92,8 @@ export function detailsOf(status: NotebookStatus): string[] {
 }
 
 function ramSentence({ mb, userMb, mostMb }: NonNullable<NotebookStatus['memory']>): string {
-  const most = mostMb > 0 ? ` of ${sizeText(mostMb)}` : '';
-  const all = userMb > 0 ? `, ${sizeText(userMb)}${most} for all your work` : '';
+  const max = mostMb > 0 ? ` of ${sizeText(mostMb)}` : '';
+  const all = userMb > 0 ? `, ${sizeText(userMb)}${max} for all your work` : '';
   return `RAM: ${sizeText(mb)} for this notebook${all}.`;
 }
 

@@ -73,8 +73,8 @@ async function askForRun(): Promise<void> {
 
 /** Opens a finished run at its busiest moment, because the cluster is empty at the end. */
 function showBusiest({ times, bound }: Chart): void {
-  const most = bound.indexOf(Math.max(...bound));
-  moment.value ??= times[most]! * 1000;
+  const max = bound.indexOf(Math.max(...bound));
+  moment.value ??= times[max]! * 1000;
 }
 
 const AGAIN_MS = 60_000;

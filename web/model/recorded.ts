@@ -31,8 +31,8 @@ export function stretchOfRecord(history: History): Stretch {
   return {
     epochMs,
     sessions,
-    mostGpus: hosts.reduce((most, { gpuMillis }) => Math.max(most, gpuMillis / 1000), 0),
-    mostHosts: counts.reduce((most, count) => Math.max(most, count), 0),
+    mostGpus: hosts.reduce((max, { gpuMillis }) => Math.max(max, gpuMillis / 1000), 0),
+    mostHosts: counts.reduce((max, count) => Math.max(max, count), 0),
     samples: samplesOf(changesOf(history), fromMs, untilMs),
     cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt)),
     needed: cells.length === 0 ? levels : [],

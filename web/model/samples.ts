@@ -3,7 +3,7 @@ import { advanceTotals, type Totals } from '../../core/state/totals.ts';
 
 const FIRST_INTERVAL_MS = 1_000;
 /** Above this many samples, every second one is dropped and the interval doubles. */
-const MOST = 1_200;
+const MAX = 1_200;
 
 /**
  * Cumulative GPU time at one moment. Subtracting any two samples gives the exact use between them.
@@ -34,7 +34,7 @@ export class Samples {
   before(at: number): void {
     while (this.#next <= at) {
       this.list.push(this.upTo(this.#next));
-      if (this.list.length > MOST) {
+      if (this.list.length > MAX) {
         this.list = this.list.filter((_, index) => index % 2 === 0);
         this.#interval *= 2;
       }

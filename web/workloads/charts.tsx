@@ -10,9 +10,9 @@ const HEIGHT = 40;
 
 /** Chart of a workload's busy GPUs, live and simulated. */
 export function GpuChart({ live, simulated, endMs }: Workload) {
-  const most = Math.max(1, ...live, ...simulated);
+  const max = Math.max(1, ...live, ...simulated);
   const line = (values: readonly number[]): string =>
-    values.map((value, at) => `${at},${HEIGHT + 1 - (HEIGHT * value) / most}`).join(' ');
+    values.map((value, at) => `${at},${HEIGHT + 1 - (HEIGHT * value) / max}`).join(' ');
   const help =
     simulated.length === 0
       ? ''
@@ -21,12 +21,12 @@ export function GpuChart({ live, simulated, endMs }: Workload) {
     <div class="moments">
       <b>GPUs</b>
       <svg class="gpu-chart" viewBox={`0 0 ${CHART_COLUMNS} 42`} preserveAspectRatio="none">
-        <title>{`GPUs in use, live and simulated, up to ${most}`}</title>
+        <title>{`GPUs in use, live and simulated, up to ${max}`}</title>
         <polyline class="simulated" points={line(simulated)} />
         <polyline points={line(live)} />
       </svg>
       <span class="help">
-        Up to {Math.round(10 * most) / 10} in use, over {hours(endMs)} of the trace. {help}
+        Up to {Math.round(10 * max) / 10} in use, over {hours(endMs)} of the trace. {help}
       </span>
     </div>
   );

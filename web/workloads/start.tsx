@@ -162,15 +162,15 @@ function MadeUp() {
           <option key={preset}>{preset}</option>
         ))}
       </select>
-      {FIELDS.map(([field, label, least]) => (
+      {FIELDS.map(([field, label, min]) => (
         <label key={field}>
           <input
             type="number"
-            min={least}
+            min={min}
             step="any"
             value={madeUp.value[field]}
             onInput={({ currentTarget }) => {
-              madeUp.value = { ...madeUp.value, [field]: currentTarget.valueAsNumber || least };
+              madeUp.value = { ...madeUp.value, [field]: currentTarget.valueAsNumber || min };
             }}
           />{' '}
           {label}

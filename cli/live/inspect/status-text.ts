@@ -13,7 +13,7 @@ import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
 import { gpuMemoryText } from './gpu-memory-text.ts';
 
 const SHORT_ID = 8;
-const MOST_NAMES = 3;
+const MAX_NAMES = 3;
 const BYTES_PER_MB = 1e6;
 
 /** The full output of `nbos status`. */
@@ -166,6 +166,6 @@ function unreplicatedRows(status: KernelStatus): string[][] {
 }
 
 function firstFew(reasons: readonly string[]): string {
-  const more = reasons.length > MOST_NAMES ? `; ${reasons.length - MOST_NAMES} more` : '';
-  return reasons.slice(0, MOST_NAMES).join('; ') + more;
+  const more = reasons.length > MAX_NAMES ? `; ${reasons.length - MAX_NAMES} more` : '';
+  return reasons.slice(0, MAX_NAMES).join('; ') + more;
 }

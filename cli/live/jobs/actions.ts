@@ -100,8 +100,8 @@ function gpusOfNotebook(path: string): Pick<JobRequest, 'gpus' | 'gpuType'> {
     usual = notebookGpus ?? usual;
     return gpus ?? usual;
   });
-  const most = Math.max(0, ...needs.filter((need) => need !== 'default'));
-  const gpus = most < 1 && needs.includes('default') ? undefined : most;
+  const max = Math.max(0, ...needs.filter((need) => need !== 'default'));
+  const gpus = max < 1 && needs.includes('default') ? undefined : max;
   return { gpus, gpuType: (gpus !== 0 && allGpuTypes(...types)) || undefined };
 }
 

@@ -66,12 +66,10 @@ export function shortened(commands: readonly string[]): string[] {
     const head = programOf(words).split(' ').length;
     let text = words.join(' ');
     // Leave out the commonest words first, and never the rarest.
-    for (const most of [...new Set(shared)].sort((a, b) => b - a).slice(1)) {
+    for (const max of [...new Set(shared)].sort((a, b) => b - a).slice(1)) {
       if (text.length <= COMMAND_COLUMNS) break;
       const isKept = (at: number): boolean =>
-        at < head ||
-        shared[at]! <= most ||
-        (!!flagBefore(words, at + 1) && shared[at + 1]! <= most);
+        at < head || shared[at]! <= max || (!!flagBefore(words, at + 1) && shared[at + 1]! <= max);
       text = words
         .flatMap((word, at) => (isKept(at) ? [word] : isKept(at - 1) ? ['…'] : []))
         .join(' ');

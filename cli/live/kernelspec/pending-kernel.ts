@@ -4,7 +4,7 @@ import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
 import { LocalAnswers } from './local-answers.ts';
 import type { Relay, Relayed } from './relay.ts';
 
-const MOST_QUEUED = 10_000;
+const MAX_QUEUED = 10_000;
 
 interface Request {
   channel: Channel;
@@ -37,7 +37,7 @@ export class PendingKernel implements Relayed {
     const request = { channel, message, isCell: header?.msg_type === 'execute_request' };
     if (header?.msg_type === 'kernel_info_request') {
       this.#local.info(channel, message, this.#language, this.#reason);
-    } else if (this.#waits && this.#queue.length < MOST_QUEUED) {
+    } else if (this.#waits && this.#queue.length < MAX_QUEUED) {
       this.#queue.push(request);
       this.#show(request, 'display_data', `waiting: ${this.#reason}`);
     } else if (request.isCell) {

@@ -31,7 +31,7 @@ export interface Relayed {
  * Number of recent requests for which the relay remembers the sender's ZMQ identity, to route
  * replies. Far more than are ever pending at once.
  */
-const MOST_SENDERS = 10_000;
+const MAX_SENDERS = 10_000;
 const LINGER_MS = 500;
 
 /** Why a relay's process ends. */
@@ -181,7 +181,7 @@ export class Relay {
 
   #remember(msgId: string, identities: readonly Uint8Array[]): void {
     this.#senders.set(msgId, identities);
-    if (this.#senders.size <= MOST_SENDERS) return;
+    if (this.#senders.size <= MAX_SENDERS) return;
     const [oldest] = this.#senders.keys();
     this.#senders.delete(oldest!);
   }

@@ -3,7 +3,7 @@ import { dirname, extname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const POLL_MS = 500;
-const MOST_FOLDERS = 100;
+const MAX_FOLDERS = 100;
 /** How long before the start of this process Jupyter may have read the notebook's name. */
 const LAUNCH_MS = 2_000;
 
@@ -71,7 +71,7 @@ async function* filesNear(path: string): AsyncGenerator<string> {
       ({ name }) => !name.startsWith('.'),
     );
   const here = dirname(path);
-  const below = (await list(here)).filter((each) => each.isDirectory()).slice(0, MOST_FOLDERS);
+  const below = (await list(here)).filter((each) => each.isDirectory()).slice(0, MAX_FOLDERS);
   for (const folder of new Set([here, dirname(here), ...below.map(({ name }) => join(here, name))]))
     for (const { name } of await list(folder))
       if (extname(name) === extname(path)) yield join(folder, name);

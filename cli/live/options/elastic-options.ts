@@ -25,20 +25,20 @@ export const ELASTIC_SHAPE = z.object({ minHosts: z.int().min(0), command: z.str
 export function describedElastic(
   given: Settings,
   before: Elastic | undefined,
-  most: number,
+  max: number,
   isFrugal = false,
 ): Elastic | undefined {
   const wanted = given['min-hosts'];
   const path = given['provision-command'];
   const command = path === undefined ? (before?.command ?? '') : path === NONE ? '' : resolve(path);
-  if (wanted !== undefined && wanted > most)
+  if (wanted !== undefined && wanted > max)
     throw new NbosError(
       'usage',
-      `--min-hosts ${wanted}: there are ${most} hosts at most`,
+      `--min-hosts ${wanted}: there are ${max} hosts at most`,
       'Raise --hosts or lower --min-hosts.',
     );
-  const minHosts = Math.min(most, wanted ?? before?.minHosts ?? (isFrugal && command ? 1 : most));
-  return minHosts === most && command === '' ? undefined : { minHosts, command };
+  const minHosts = Math.min(max, wanted ?? before?.minHosts ?? (isFrugal && command ? 1 : max));
+  return minHosts === max && command === '' ? undefined : { minHosts, command };
 }
 
 /** A rented machine's invitation. Undefined if the machine would get its keys in the clear. */

@@ -44,7 +44,7 @@ export type LoadPolicy = (
 const DEFAULT_HOSTS = 4;
 const REPLICAS = 3;
 /** Default of --hosts on a site that autoscales or has defaults from before 0.6.0. */
-const MOST_HOSTS = 16;
+const MAX_HOSTS = 16;
 /** Default of --hosts on a new site without autoscaling. */
 const MAX_JOINED_HOSTS = 1_000;
 /** Value of --store that keeps kernel state on the hosts only. */
@@ -61,9 +61,9 @@ export async function describedCluster(given: Settings, data: string): Promise<C
   const { joins } = link;
   const hosts = await hostsOf(given, before, link);
   const docker = describedDocker(given, before?.docker);
-  const most = Math.max(joins?.most ?? 1, hosts.length);
+  const max = Math.max(joins?.most ?? 1, hosts.length);
   const { rentsForStandbys } = siteDefaults(releaseInForce(given.defaults, before)).limits;
-  const elastic = describedElastic(given, before?.elastic, most, rentsForStandbys === 0);
+  const elastic = describedElastic(given, before?.elastic, max, rentsForStandbys === 0);
   const second = describedSecond(given, before?.second, joins !== undefined && !link.invitePort);
   const options = describedOptions(given);
   const grants = describedGrants(given, before?.grants);
@@ -143,17 +143,17 @@ async function describedLink(given: Settings, before: ClusterFile | undefined): 
   const lastPort = before?.linkPort === invitePort ? undefined : before?.linkPort;
   const linkPort = at?.port ?? lastPort ?? (await freePort());
   if (host === undefined) return { linkPort };
-  const most = given.hosts ?? usualMostHosts(given, before);
+  const max = given.hosts ?? defaultMaxHosts(given, before);
   const gpusPerHost = given['gpus-per-host'] ?? before?.joins?.gpusPerHost ?? 0;
-  return { linkPort, ...(invitePort && { invitePort }), joins: { host, most, gpusPerHost } };
+  return { linkPort, ...(invitePort && { invitePort }), joins: { host, most: max, gpusPerHost } };
 }
 
-function usualMostHosts(given: Settings, before: ClusterFile | undefined): number {
+function defaultMaxHosts(given: Settings, before: ClusterFile | undefined): number {
   const remembered = before?.joins?.most ?? MAX_JOINED_HOSTS;
-  if (remembered !== MAX_JOINED_HOSTS || before?.elastic) return before?.joins?.most ?? MOST_HOSTS;
-  if (describedElastic(given, undefined, remembered) !== undefined) return MOST_HOSTS;
+  if (remembered !== MAX_JOINED_HOSTS || before?.elastic) return before?.joins?.most ?? MAX_HOSTS;
+  if (describedElastic(given, undefined, remembered) !== undefined) return MAX_HOSTS;
   const { limits } = siteDefaults(releaseInForce(given.defaults, before));
-  return limits['usesAllGpus'] === 1 || before?.joins ? MAX_JOINED_HOSTS : MOST_HOSTS;
+  return limits['usesAllGpus'] === 1 || before?.joins ? MAX_JOINED_HOSTS : MAX_HOSTS;
 }
 
 /**
@@ -285,8 +285,8 @@ export async function liveConfig(cluster: ClusterFile, load: LoadPolicy): Return
   const count = Math.max(joins?.most ?? 1, hosts.length);
   const gpusPerHost = joins?.gpusPerHost ?? Math.max(...hosts.map(({ gpus }) => gpus));
   const { policy } = await load(name, []);
-  const most = policy.container === 'session' ? count : 1;
-  const standard = policy.replicated && most >= REPLICAS ? REPLICAS : 1;
+  const max = policy.container === 'session' ? count : 1;
+  const standard = policy.replicated && max >= REPLICAS ? REPLICAS : 1;
   const bounds =
     elastic === undefined ? { fixed: true } : { fixed: false, minHosts: elastic.minHosts };
   const here: PartialConfig = { ...bounds, hosts: count, gpusPerHost };

@@ -9,16 +9,16 @@ import {
 } from 'node:fs';
 
 /** Maximum bytes of log lines that wait for a slow disk or pipe. Further lines are dropped. */
-export const MOST_WAITING_BYTES = 8e6;
+export const MAX_WAITING_BYTES = 8e6;
 
 /**
- * A log file that is written in the background and rotated to FILE.1 above `mostBytes`. Lines that
+ * A log file that is written in the background and rotated to FILE.1 above `maxBytes`. Lines that
  * cannot be written are dropped. Pino's own destination is unsuitable: on a full disk it throws,
  * and then blocks the process until there is space again.
  */
 export class LogFile {
   readonly #path: string;
-  readonly #mostBytes: number;
+  readonly #maxBytes: number;
   #file: number;
   #bytes: number;
   #waiting = '';
@@ -26,9 +26,9 @@ export class LogFile {
   /** the last write ended in the middle of a line */
   #isTorn = false;
 
-  constructor(path: string, mostBytes: number) {
+  constructor(path: string, maxBytes: number) {
     this.#path = path;
-    this.#mostBytes = mostBytes;
+    this.#maxBytes = maxBytes;
     this.#file = openSync(path, 'a', 0o600);
     this.#bytes = fstatSync(this.#file).size;
     this.#rotate();
@@ -36,7 +36,7 @@ export class LogFile {
   }
 
   write(line: string): void {
-    if (this.#waiting.length < MOST_WAITING_BYTES) this.#waiting += line;
+    if (this.#waiting.length < MAX_WAITING_BYTES) this.#waiting += line;
     if (!this.#isBusy) setImmediate(() => this.#flush());
     this.#isBusy = true;
   }
@@ -57,7 +57,7 @@ export class LogFile {
   }
 
   #rotate(): void {
-    if (this.#bytes <= this.#mostBytes) return;
+    if (this.#bytes <= this.#maxBytes) return;
     this.#bytes = 0;
     const old = this.#file;
     // After dropping root, the process may be unable to rename the file, but can truncate it.

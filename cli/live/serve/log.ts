@@ -5,7 +5,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { AGENT_LIMITS } from '../../../live/agent/index.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { sourceStack } from '../../source-stack.ts';
-import { LogFile, MOST_WAITING_BYTES } from './log-file.ts';
+import { LogFile, MAX_WAITING_BYTES } from './log-file.ts';
 
 /**
  * Opens a process's log: DATA/logs/NAME.ndjson, with errors also on stderr. NBOS_LOG sets the
@@ -19,7 +19,7 @@ export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb
       ? [
           {
             level,
-            stream: pino.destination({ dest: 1, sync: false, maxLength: MOST_WAITING_BYTES }),
+            stream: pino.destination({ dest: 1, sync: false, maxLength: MAX_WAITING_BYTES }),
           },
         ]
       : [{ level, stream: openFile(data, name, logMb * 1e6) }, ALOUD];
@@ -54,15 +54,15 @@ function loggedError(error: Error): unknown {
 const ALOUD = { level: 'error' as const, stream: { write: writeLine } };
 
 /**
- * Opens DATA/logs/NAME.ndjson for appending. The file is rotated when it exceeds `mostBytes`.
+ * Opens DATA/logs/NAME.ndjson for appending. The file is rotated when it exceeds `maxBytes`.
  * @throws NbosError file-unwritable
  */
-function openFile(data: string, name: string, mostBytes: number): LogFile {
+function openFile(data: string, name: string, maxBytes: number): LogFile {
   const folder = join(data, 'logs');
   const file = join(folder, `${name}.ndjson`);
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 });
-    return new LogFile(file, mostBytes);
+    return new LogFile(file, maxBytes);
   } catch (error) {
     throw unwritable(file, error);
   }

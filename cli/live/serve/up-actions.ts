@@ -34,7 +34,7 @@ import { untilInterrupted } from './until-interrupted.ts';
 const START_MS = 60_000;
 const POLL_MS = 50;
 const RESTART_MS = 1_000;
-const MOST_RESTART_MS = 30_000;
+const MAX_RESTART_MS = 30_000;
 
 /** Waits for the hosts of the gateway at this address, and then prints the start-up text. */
 type TellReady = (address: Address, text: string) => Promise<void>;
@@ -180,7 +180,7 @@ async function keepRestarting(first: Child, words: readonly string[]): Promise<C
     // The child itself prints why it does not start.
     const started = await startChild(child.name, words, START_MS).catch(() => undefined);
     child = started?.child ?? child;
-    delayMs = started ? RESTART_MS : Math.min(2 * delayMs, MOST_RESTART_MS);
+    delayMs = started ? RESTART_MS : Math.min(2 * delayMs, MAX_RESTART_MS);
   }
 }
 

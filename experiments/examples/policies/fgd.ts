@@ -19,7 +19,7 @@ interface Offer {
  * The most distinct (GPU, CPU) requests to keep counts of. Beyond it, a new one replaces the
  * rarest.
  */
-const MOST_REQUESTS = 128;
+const MAX_REQUESTS = 128;
 const TYPICAL_SHARE = 0.95;
 const GOLDEN_RATIO = 1.618_033_988_75;
 
@@ -90,7 +90,7 @@ function typicalOf(past: Request[]): Request[] {
 function remember(past: Request[], gpuMillis: number, cpuMillis: number): void {
   const known = past.find((each) => each.gpuMillis === gpuMillis && each.cpuMillis === cpuMillis);
   if (known !== undefined) known.count++;
-  else past.splice(MOST_REQUESTS - 1, 1, { gpuMillis, cpuMillis, count: 1 });
+  else past.splice(MAX_REQUESTS - 1, 1, { gpuMillis, cpuMillis, count: 1 });
   past.sort((a, b) => b.count - a.count);
 }
 
@@ -106,7 +106,7 @@ export default {
     // Empty hosts of one type are all alike, so they are scored once.
     const empty = new Map<string, Offer>();
     let best: Place | undefined;
-    let most = -1;
+    let max = -1;
     for (const host of hosts) {
       const { id, type, idleGpuMillis, idleCpuMillis } = host;
       const isEmpty = idleGpuMillis === host.gpuMillis && idleCpuMillis === type.cpuMillis;
@@ -115,7 +115,7 @@ export default {
       // Break ties between hosts with a pseudo-random fraction. Ties are frequent, and always
       // taking the lowest host id would fill one type of host after the other.
       const score = offer.points + ((id * GOLDEN_RATIO) % 1);
-      if (score > most) [best, most] = [{ host: id, gpus: offer.gpus }, score];
+      if (score > max) [best, max] = [{ host: id, gpus: offer.gpus }, score];
     }
     return best;
   },

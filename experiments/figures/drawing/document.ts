@@ -135,10 +135,10 @@ function nameEnds(ends: readonly SeriesEnd[], right: number, top: number, bottom
   const places = sorted.map(({ y }) => y);
   for (let i = 1; i < places.length; i++)
     places[i] = Math.max(places[i]!, places[i - 1]! + apart(i));
-  let most = bottom;
+  let max = bottom;
   for (let i = places.length - 1; i >= 0; i--) {
-    places[i] = Math.max(top, Math.min(places[i]!, most));
-    if (i > 0) most = places[i]! - apart(i);
+    places[i] = Math.max(top, Math.min(places[i]!, max));
+    if (i > 0) max = places[i]! - apart(i);
   }
   return sorted
     .map(({ style, x, y }, i) => {

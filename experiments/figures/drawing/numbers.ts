@@ -35,7 +35,7 @@ export function roughly(ms: number): string {
   return durationLabel(ms / 1000, 2);
 }
 
-const MOST_EXTRA_DIGITS = 8;
+const MAX_EXTRA_DIGITS = 8;
 
 /** Returns a formatter with the fewest extra digits that keep all distinct `values` distinct. */
 export function distinctForm(
@@ -46,7 +46,7 @@ export function distinctForm(
   const collide = (extra: number): boolean =>
     new Set(different.map((value) => form(value, extra))).size < different.length;
   let extra = 0;
-  while (extra < MOST_EXTRA_DIGITS && collide(extra)) extra++;
+  while (extra < MAX_EXTRA_DIGITS && collide(extra)) extra++;
   return (value) => form(value, extra);
 }
 
@@ -64,9 +64,9 @@ export function spacedTicks(sorted: readonly number[], width: number): number[] 
 const LABEL_WIDTH = 36;
 
 /** Ticks for a log10 axis of seconds. `least`, `most` and the results are exponents. */
-export function durationTicks(least: number, most: number, width: number): number[] {
-  const inside = DURATION_TICKS.map(Math.log10).filter((tick) => tick >= least && tick <= most);
+export function durationTicks(min: number, max: number, width: number): number[] {
+  const inside = DURATION_TICKS.map(Math.log10).filter((tick) => tick >= min && tick <= max);
   // Minutes have no tick between 5 and 60, so label the end of an axis that stops there.
-  if (most >= Math.log10(1800) && most < Math.log10(3600)) inside.push(Math.log10(1800));
+  if (max >= Math.log10(1800) && max < Math.log10(3600)) inside.push(Math.log10(1800));
   return spacedTicks(inside, width);
 }

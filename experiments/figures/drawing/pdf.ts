@@ -21,13 +21,13 @@ interface Document extends Readable {
 
 const POINTS: Readonly<Record<string, number>> = { pt: 1, in: 72, cm: 72 / 2.54, mm: 72 / 25.4 };
 /** The largest page width that the PDF format allows, in points (200 inches). */
-const MOST_POINTS = 14_400;
+const MAX_POINTS = 14_400;
 
 /** '3.33in' or '84mm' in points. @throws NbosError usage */
 export function pointsOf(width: string): number {
   const [, number, unit = ''] = /^([\d.]+) ?([a-z]+)$/.exec(width) ?? [];
   const points = Number(number) * (POINTS[unit] ?? Number.NaN);
-  if (points >= 3 && points <= MOST_POINTS) return points;
+  if (points >= 3 && points <= MAX_POINTS) return points;
   throw new NbosError(
     'usage',
     `--width: expected a length up to 200in, in pt, in, cm or mm, found "${width}"`,

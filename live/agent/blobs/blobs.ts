@@ -26,12 +26,12 @@ export interface BlobLimits extends AgentLimits {
 
 const RETRY_MS = 200;
 const FAR_MS = 60_000;
-const MOST_OFFERED_AT_ONCE = 2_000;
+const MAX_OFFERED_AT_ONCE = 2_000;
 /**
  * Most blobs in one offer to a host on the same machine. That host hard-links and hashes each file
  * before it answers, so a large offer could time out and be repeated, adding more work.
  */
-const MOST_LINKED_AT_ONCE = 64;
+const MAX_LINKED_AT_ONCE = 64;
 
 type FetchOutcome = 'stored' | 'elsewhere' | 'no-room';
 
@@ -170,8 +170,8 @@ export class PeerBlobs implements Blobs {
     await this.prepare(to);
     await this.#files.linkFrom(origin, to, hashes);
     const others = hosts.filter((host) => host !== this.#host);
-    for (let at = 0; at < hashes.length; at += MOST_OFFERED_AT_ONCE) {
-      const offer = { kernel: to, origin, hashes: hashes.slice(at, at + MOST_OFFERED_AT_ONCE) };
+    for (let at = 0; at < hashes.length; at += MAX_OFFERED_AT_ONCE) {
+      const offer = { kernel: to, origin, hashes: hashes.slice(at, at + MAX_OFFERED_AT_ONCE) };
       await Promise.allSettled(
         others.map((host) => this.#offers.ask(host, offer, this.#limits.blobStallMs)),
       );
@@ -266,8 +266,8 @@ export class PeerBlobs implements Blobs {
         const missing = await this.#missingThere(host, kernel, round);
         for (const { hash } of round) if (!missing.has(hash)) stored(hash);
         open = round.filter(({ hash }) => missing.has(hash));
-        const mostBytes = Math.max(CHUNK_BYTES, this.#spareBytes.get(host) ?? Infinity);
-        if (bytesOf(open) > mostBytes && !(await need.includes(host))) return undefined;
+        const maxBytes = Math.max(CHUNK_BYTES, this.#spareBytes.get(host) ?? Infinity);
+        if (bytesOf(open) > maxBytes && !(await need.includes(host))) return undefined;
         let isAway = false;
         await pLimit(this.#limits.blobsAtOnce).map(open, async ({ hash, bytes }) => {
           if (isAway) return;
@@ -307,7 +307,7 @@ export class PeerBlobs implements Blobs {
     const near = this.#isNear(host);
     if (!near && files.length === 1 && files[0]!.bytes <= CHUNK_BYTES)
       return new Set([files[0]!.hash]);
-    if (!near || files.length <= MOST_LINKED_AT_ONCE) return this.#offer(host, kernel, files, near);
+    if (!near || files.length <= MAX_LINKED_AT_ONCE) return this.#offer(host, kernel, files, near);
     const missing = await this.#offer(host, kernel, files, false);
     const toLink = files.filter(({ hash }) => missing.has(hash));
     return this.#offer(host, kernel, toLink, true);
@@ -322,9 +322,9 @@ export class PeerBlobs implements Blobs {
   ): Promise<Set<string>> {
     const near = this.#isNear(host);
     const missing = new Set<string>();
-    const most = links ? MOST_LINKED_AT_ONCE : MOST_OFFERED_AT_ONCE;
-    for (let at = 0; at < files.length; at += most) {
-      const some = files.slice(at, at + most);
+    const max = links ? MAX_LINKED_AT_ONCE : MAX_OFFERED_AT_ONCE;
+    for (let at = 0; at < files.length; at += max) {
+      const some = files.slice(at, at + max);
       const bytes = bytesOf(some);
       const waitMs = this.#limits.blobStallMs + (near ? bytes / SLOW_BYTES_PER_MS : 0);
       const hashes = some.map(({ hash }) => hash);
@@ -361,9 +361,9 @@ export class PeerBlobs implements Blobs {
     let far = false;
     if (typeof origin === 'string')
       await this.#files
-        .linkFrom(origin, kernel, hashes.slice(0, MOST_OFFERED_AT_ONCE))
+        .linkFrom(origin, kernel, hashes.slice(0, MAX_OFFERED_AT_ONCE))
         .catch((err) => this.#log.warn({ err, kernel }, 'blobs could not be shared with a fork'));
-    for (const hash of hashes.slice(0, MOST_OFFERED_AT_ONCE))
+    for (const hash of hashes.slice(0, MAX_OFFERED_AT_ONCE))
       if (BlobFiles.fits(kernel, hash) && !(await this.#files.has(kernel, hash)))
         missing.push(hash);
     if (typeof folder === 'string' && missing.length > 0)

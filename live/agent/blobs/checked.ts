@@ -4,7 +4,7 @@ import { FileHash, hashOf } from '../../files/hash-threads.ts';
 
 /** Files up to this size are hashed on the main thread, larger files in a worker thread. */
 const AT_ONCE_BYTES = 2 ** 20;
-const MOST_CHECKED = 10_000;
+const MAX_CHECKED = 10_000;
 /** How long a computed hash is trusted. After that the disk may have corrupted the file. */
 const FRESH_MS = 60_000;
 
@@ -45,7 +45,7 @@ function freshHash(file: Stats): Promise<string> | undefined {
 function remember(file: Stats, hash: Promise<string>): Promise<string> {
   checked.delete(keyOf(file));
   checked.set(keyOf(file), { hash, at: performance.now() });
-  if (checked.size > MOST_CHECKED) checked.delete(checked.keys().next().value!);
+  if (checked.size > MAX_CHECKED) checked.delete(checked.keys().next().value!);
   return hash;
 }
 

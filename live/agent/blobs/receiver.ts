@@ -6,7 +6,7 @@ import { type Carry, CHUNK_BYTES } from './sender.ts';
 
 const MAX_BLOB_BYTES = 2 ** 38;
 /** Most chunks queued for writing per blob. The sender's window is well below this. */
-const MOST_WAITING = 32;
+const MAX_WAITING = 32;
 /** A partial blob is discarded after this long without a chunk. */
 const IDLE_MS = 30_000;
 
@@ -76,7 +76,7 @@ export class BlobReceiver {
     }
     if (arrival === undefined || arrival.failed) return;
     const fits = arrival.next === offset && arrival.total === total;
-    if (!fits || chunk?.byteLength !== expected || arrival.waiting >= MOST_WAITING) {
+    if (!fits || chunk?.byteLength !== expected || arrival.waiting >= MAX_WAITING) {
       this.#refuse(key, arrival, 'chunks do not follow each other');
       return;
     }

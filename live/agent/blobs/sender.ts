@@ -9,7 +9,7 @@ export const CHUNK_BYTES = 2 ** 20;
 /** Most unacknowledged bytes per host. This bounds the memory that transfers use. */
 const WINDOW_BYTES = 8 * CHUNK_BYTES;
 /** Concurrent transfers per host, so that the receiver's disk syncs overlap. */
-const MOST_AT_ONCE = 16;
+const MAX_AT_ONCE = 16;
 
 /** Sends a message to another agent without blocking. False if there is no link. */
 export type Carry = (host: string, message: PeerMessage, frames?: readonly Uint8Array[]) => boolean;
@@ -121,7 +121,7 @@ export class BlobSender {
   }
 
   #next(lane: Lane): void {
-    while (lane.active.size < MOST_AT_ONCE && lane.queue.length > 0) {
+    while (lane.active.size < MAX_AT_ONCE && lane.queue.length > 0) {
       const at = lane.queue.findIndex((each) => !lane.active.has(`${each.kernel}/${each.hash}`));
       if (at < 0) return;
       const transfer = lane.queue.splice(at, 1)[0]!;

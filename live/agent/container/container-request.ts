@@ -53,7 +53,7 @@ export const HOME = '/tmp';
 const MB = 1024 * 1024;
 /** Each worker of a data loader can start several pools with a thread per CPU. */
 const PIDS_PER_CPU = 512;
-const LEAST_PIDS = 4_096;
+const MIN_PIDS = 4_096;
 /** The default size of /dev/shm, as on Linux itself. Its content counts against the memory limit. */
 const SHM_SHARE = 1 / 2;
 
@@ -128,7 +128,7 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     Memory: memory,
     // Equal to the memory limit, which disables swap.
     MemorySwap: memory,
-    PidsLimit: limits.pids < 0 ? Math.max(LEAST_PIDS, pids) : limits.pids || null,
+    PidsLimit: limits.pids < 0 ? Math.max(MIN_PIDS, pids) : limits.pids || null,
     ...(shmBytes > 0 && { ShmSize: shmBytes }),
     Ulimits: [{ Name: 'core', Soft: 0, Hard: 0 }],
     LogConfig: { Type: 'json-file', Config: { 'max-size': '1m', 'max-file': '1' } },

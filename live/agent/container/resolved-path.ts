@@ -3,7 +3,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { type Entry, entriesAt, targetOf } from './path-probe.ts';
 
 /** Linux's limit on symbolic links in one path. */
-const MOST_LINKS = 40;
+const MAX_LINKS = 40;
 const STICKY = 0o1000;
 
 /** A path with its links resolved. */
@@ -17,7 +17,7 @@ export interface Resolved {
 export async function resolved(given: string, ms: number): Promise<Resolved> {
   const replaceable: Resolved['replaceable'] = [];
   let path = resolve(given);
-  for (let links = 0; links <= MOST_LINKS; links++) {
+  for (let links = 0; links <= MAX_LINKS; links++) {
     const names = path.split(sep).filter((name) => name !== '');
     const steps = [sep, ...names.map((_, at) => join(sep, ...names.slice(0, at + 1)))];
     const entries = await entriesAt(steps, ms);
@@ -30,7 +30,7 @@ export async function resolved(given: string, ms: number): Promise<Resolved> {
     const link = steps[linkAt]!;
     path = resolve(dirname(link), await targetOf(link, ms), ...names.slice(linkAt));
   }
-  throw new NbosError('kernel-failed', `${given} leads through more than ${MOST_LINKS} links`);
+  throw new NbosError('kernel-failed', `${given} leads through more than ${MAX_LINKS} links`);
 }
 
 /** Whether a non-root user could replace the entry. Write ACLs show in the group bits. */

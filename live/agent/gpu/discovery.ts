@@ -33,7 +33,7 @@ export interface GpuSelection {
   readonly count: number | undefined;
 }
 
-const MOST_GPUS = 31;
+const MAX_GPUS = 31;
 
 /**
  * Finds this host's GPUs: the named devices, `count` simulated ones, or all NVIDIA GPUs.
@@ -100,8 +100,8 @@ export function cellMemoryMb({ gpus }: GpuInventory, contextMb: number): number 
 }
 
 function checked(inventory: GpuInventory): GpuInventory {
-  if (inventory.gpus.length > MOST_GPUS)
-    throw invalid(`${inventory.gpus.length} GPUs on one host: at most ${MOST_GPUS} are supported`);
+  if (inventory.gpus.length > MAX_GPUS)
+    throw invalid(`${inventory.gpus.length} GPUs on one host: at most ${MAX_GPUS} are supported`);
   return inventory;
 }
 

@@ -317,14 +317,14 @@ export class HostGpuAccess implements GpuAccess {
   }
 
   /** The finding for a GPU that has a large foreign process, or too many small ones. */
-  #occupied(device: number, mostMb: number): GpuFinding | undefined {
+  #occupied(device: number, maxMb: number): GpuFinding | undefined {
     const [largest] = this.#foreignOn(device);
     if (largest === undefined) return undefined;
     const { pid, name, memoryMb } = largest;
     const reason = `process ${pid} (${name}) holds ${memoryMb} MB of its memory`;
-    if (memoryMb >= mostMb) return { cause: 'foreign', reason };
+    if (memoryMb >= maxMb) return { cause: 'foreign', reason };
     const allMb = this.foreignMb(device);
-    if (allMb < Math.max(mostMb, this.memoryMb[device]! * FOREIGN_SHARE)) return undefined;
+    if (allMb < Math.max(maxMb, this.memoryMb[device]! * FOREIGN_SHARE)) return undefined;
     return { cause: 'foreign', reason: `${reason}, and other programs ${allMb - memoryMb} MB` };
   }
 

@@ -47,7 +47,7 @@ export const NVIDIA_PLACES: NvidiaPlaces = {
 };
 
 const FORMAT = '--format=csv,noheader,nounits';
-const MOST_OUTPUT_BYTES = 1_048_576;
+const MAX_OUTPUT_BYTES = 1_048_576;
 /** Matches the error that replaces nvidia-smi's whole output when one GPU is lost. */
 const ONE_IS_LOST = /Unable to determine the device handle|GPU is lost/i;
 /** What the driver reports as the memory of a GPU that uses the host's, as on DGX Spark. */
@@ -199,7 +199,7 @@ function runQuery(places: NvidiaPlaces, words: readonly string[]): Promise<strin
   const options = {
     timeout: limitMs,
     killSignal: 'SIGKILL',
-    maxBuffer: MOST_OUTPUT_BYTES,
+    maxBuffer: MAX_OUTPUT_BYTES,
   } as const;
   return new Promise((resolve, reject) => {
     execFile(program, words, options, (error, stdout, stderr) => {

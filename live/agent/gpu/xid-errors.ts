@@ -9,7 +9,7 @@ export interface Xid {
 }
 
 /** Each read of /dev/kmsg returns one message of at most this size. */
-const MOST_BYTES = 8192;
+const MAX_BYTES = 8192;
 /** Matches only priorities 0 to 7. User programs log with 8 or more, and could forge an error. */
 const XID = /^[0-7],[^;]*;NVRM: Xid \(PCI:([^)]+)\): (\d+)/;
 
@@ -46,11 +46,11 @@ export class KernelLog {
   }
 
   async #rest(): Promise<string> {
-    const buffer = Buffer.alloc(MOST_BYTES);
+    const buffer = Buffer.alloc(MAX_BYTES);
     let text = '';
     for (;;)
       try {
-        const { bytesRead } = await promisify(read)(this.#file, buffer, 0, MOST_BYTES, null);
+        const { bytesRead } = await promisify(read)(this.#file, buffer, 0, MAX_BYTES, null);
         if (bytesRead === 0) return text;
         // Keep only the messages that mention an Xid error, because the Linux log may be large.
         const said = buffer.toString('utf8', 0, bytesRead);

@@ -4,7 +4,7 @@ import type { KernelEvents } from './runtime.ts';
 import type { StateExchange } from './state/state-exchange.ts';
 
 const FIRST_MS = 150;
-const MOST_MS = 5_000;
+const MAX_MS = 5_000;
 
 /**
  * Polls a process for the modules that its running cell has loaded, since libraries import parts of
@@ -25,7 +25,7 @@ export function tellLoaded(
   };
   const askLater = (): void => {
     if (isOver) return;
-    const waitMs = backoffMs(FIRST_MS, polls++, MOST_MS, 1.5);
+    const waitMs = backoffMs(FIRST_MS, polls++, MAX_MS, 1.5);
     timer = setTimeout(() => void ask().then(askLater, () => undefined), waitMs);
   };
   askLater();

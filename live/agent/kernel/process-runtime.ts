@@ -68,7 +68,7 @@ const NOTHING: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], s
 
 const UPKEEP_MS = 5_000;
 /** Most times that recording is repeated after disk space was freed for it. */
-const MOST_RETRIES = 5;
+const MAX_RETRIES = 5;
 
 type Secrets = NonNullable<Grant['secrets']>;
 
@@ -539,7 +539,7 @@ export class ProcessRuntime implements KernelRuntime {
   /** Repeats a recording that lacked disk space, as long as space can be freed. */
   async #withRoom(first: PickedRecord | undefined, flush: boolean, during?: Pause, extra = {}) {
     let record = first;
-    for (let failures = 0; record?.unwrittenBytes && failures < MOST_RETRIES; failures++) {
+    for (let failures = 0; record?.unwrittenBytes && failures < MAX_RETRIES; failures++) {
       if (!(await this.#options.makeRoom?.(record.unwrittenBytes, failures))) break;
       const next = await this.#collected(flush, during, { ...extra, hasMoreRoom: true });
       // The helper reports each change once, so the earlier record's changes must be kept.

@@ -6,13 +6,13 @@ import type { KernelLimits } from './limits.ts';
  * all started at once, all would miss their time limit together, and would be started again.
  */
 export class StartQueue {
-  readonly #most: number;
+  readonly #max: number;
   readonly #slotMs: number;
   readonly #waiting = new Set<() => void>();
   readonly #starting = new Set<() => void>();
 
   constructor(limits: Pick<KernelLimits, 'standbysAtOnce' | 'standbyTurnMs'>) {
-    this.#most = limits.standbysAtOnce || availableParallelism();
+    this.#max = limits.standbysAtOnce || availableParallelism();
     this.#slotMs = limits.standbyTurnMs;
   }
 
@@ -25,7 +25,7 @@ export class StartQueue {
         resolve(begin);
       };
       this.#waiting.add(begin);
-      if (hurry.aborted || this.#starting.size < this.#most) begin();
+      if (hurry.aborted || this.#starting.size < this.#max) begin();
       else hurry.addEventListener('abort', begin, { once: true });
     });
     // Free the slot after a timeout: a user's hanging startup file must not block other starts.
@@ -41,6 +41,6 @@ export class StartQueue {
   #end(slot: () => void): void {
     this.#starting.delete(slot);
     const [next] = this.#waiting;
-    if (this.#starting.size < this.#most) next?.();
+    if (this.#starting.size < this.#max) next?.();
   }
 }

@@ -8,16 +8,16 @@ const NAME_CHARS = 200;
 const LAST_CELLS = 4;
 
 /**
- * The reports of a host's kernels, with at most about `mostBytes` of what user code can inflate:
+ * The reports of a host's kernels, with at most about `maxBytes` of what user code can inflate:
  * old replies and names of variables. The largest reports are shortened first, so other notebooks
  * keep theirs whole. Waiting cells are never left out; the gateway limits them for each user.
  */
-export function withinSize(reports: readonly KernelReport[], mostBytes: number): KernelReport[] {
+export function withinSize(reports: readonly KernelReport[], maxBytes: number): KernelReport[] {
   const sized = reports.map((report) => ({ report, bytes: sizeOf(report) }));
   let total = sized.reduce((sum, { bytes }) => sum + bytes, 0);
   for (const shorten of [withoutDetails, withLastCells])
     for (const each of sized.toSorted((a, b) => b.bytes - a.bytes)) {
-      if (total <= mostBytes) break;
+      if (total <= maxBytes) break;
       each.report = shorten(each.report);
       total -= each.bytes;
       each.bytes = sizeOf(each.report);

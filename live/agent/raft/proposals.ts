@@ -43,7 +43,7 @@ const PASSING: ReadonlySet<string> = new Set<Refusal | 'unknown-kernel' | 'no-qu
 ]);
 
 /** Most concurrent proposals. The gateway queues cells, so this is not normally reached. */
-const MOST_CALLS = 4096;
+const MAX_CALLS = 4096;
 
 /**
  * Sees a group's proposals through to commit: appends them if this member leads, forwards them
@@ -69,7 +69,7 @@ export class Proposals {
    */
   async propose(entries: readonly LogEntry[], limitMs: number): Promise<void> {
     const { now } = this.#deps;
-    if (this.#calls >= MOST_CALLS) throw this.#noQuorum('too many proposals wait');
+    if (this.#calls >= MAX_CALLS) throw this.#noQuorum('too many proposals wait');
     for (const entry of entries) checkEntry(entry);
     const payloads = isLarge(entries)
       ? await encodeLargeEntries(entries)

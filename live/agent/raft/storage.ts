@@ -37,11 +37,11 @@ export function memoryOf(
 }
 
 /** Compressing a larger snapshot would block the event loop. */
-const MOST_PACKED = 512 * 1024;
+const MAX_PACKED = 512 * 1024;
 
 /** Compresses a snapshot in memory. Its data is needed only for a member that lags far behind. */
 export function packed({ data, ...head }: Snapshot): Snapshot {
-  if (data.length === 0 || data.length > MOST_PACKED) return { ...head, data };
+  if (data.length === 0 || data.length > MAX_PACKED) return { ...head, data };
   // Copy the result, because zlib returns a slice of a larger buffer.
   const bytes = new Uint8Array(deflateRawSync(data, { level: constants.Z_BEST_SPEED }));
   return {

@@ -49,10 +49,10 @@ interface Change {
 }
 
 /** Most doublings of the backoff after failures. */
-const MOST_DOUBLINGS = 6;
+const MAX_DOUBLINGS = 6;
 /** The share of one core that repeated recording may use while no cell runs. */
 const IDLE_CPU_SHARE = 0.02;
-const MOST_PAUSE_MS = 3_600_000;
+const MAX_PAUSE_MS = 3_600_000;
 /**
  * After a blob copy that took longer than this, the blobs' protection from garbage collection is
  * renewed. The value is half of the smallest allowed `blobKeepMs`.
@@ -202,7 +202,7 @@ export class Changes {
         gaveWay = !isDone;
       })
       .catch((error: unknown) => {
-        this.#failures = Math.min(MOST_DOUBLINGS, this.#failures + 1);
+        this.#failures = Math.min(MAX_DOUBLINGS, this.#failures + 1);
         log.warn({ kernel, err: error }, 'changes between cells are not in the log yet');
       })
       .finally(() => {
@@ -211,7 +211,7 @@ export class Changes {
         const awaitsRoom = shortagePins(table.log).length > 0;
         const cpuMs = awaitsRoom && !this.#wasCostly ? 0 : (this.#lastCollect?.cpuMs ?? 0);
         this.#wasCostly = (this.#lastCollect?.cpuMs ?? 0) > IDLE_CPU_SHARE * limits.collectEveryMs;
-        const pauseMs = Math.min(cpuMs / IDLE_CPU_SHARE, MOST_PAUSE_MS);
+        const pauseMs = Math.min(cpuMs / IDLE_CPU_SHARE, MAX_PAUSE_MS);
         // Retry an interrupted save of unsaved cells sooner than a routine check for changes.
         if (gaveWay && lagOf(table.log) !== '') this.expectChange();
         else if (gaveWay || isPinned(table.log) || this.#failures > 0 || this.isAhead)

@@ -40,7 +40,7 @@ const RETRY_MS = 100;
  * Most times that the other replicas are asked to abort a cell. With one try per agent tick, this
  * lasts long enough for them to elect a leader.
  */
-const MOST_ROUNDS = 200;
+const MAX_ROUNDS = 200;
 /** Errors that a retry cannot fix. */
 const FINAL: ReadonlySet<string> = new Set(['replica-stopped', 'entry-too-large', 'entry-invalid']);
 
@@ -201,7 +201,7 @@ export class Decider {
    */
   async #askOthers(entry: AbortEntry): Promise<void> {
     const { kernel, group, peers, ticks } = this.#deps;
-    for (let round = 0; round < MOST_ROUNDS; round++) {
+    for (let round = 0; round < MAX_ROUNDS; round++) {
       for (const { host } of group.members) {
         if (host === peers.host || this.#stopped) continue;
         const answer = await peers.forward(host, kernel, [entry]).catch(() => undefined);
@@ -219,17 +219,17 @@ export class Decider {
 /** Replies are stored in the log, so an oversized one is cut down to its status and error. */
 function replyOf(
   { content, metadata }: JupyterMessage,
-  mostBytes: number,
+  maxBytes: number,
   execution_count: number,
 ): EndEntry['reply'] {
-  if (content.length + metadata.length <= mostBytes)
+  if (content.length + metadata.length <= maxBytes)
     return { content: textOf(content), metadata: textOf(metadata) };
-  const head = content.subarray(0, mostBytes);
+  const head = content.subarray(0, maxBytes);
   const short = (name: string): string | undefined => readField(head, name)?.slice(0, 1_000);
   const [status = 'ok', ename, evalue] = ['status', 'ename', 'evalue'].map(short);
   const error = ename === undefined ? {} : { ename, evalue: evalue ?? '', traceback: [] };
   // Notebooks show a `page` payload under the cell, as they do for `name??`.
-  const note = `[nbos] The reply was longer than replyBytes (${mostBytes}); its details were left out.`;
+  const note = `[nbos] The reply was longer than replyBytes (${maxBytes}); its details were left out.`;
   const page = { source: 'page', data: { 'text/plain': note }, start: 0 };
   const rest = { payload: [page], user_expressions: {} };
   return {

@@ -536,8 +536,8 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#supervisor.send({ kind: 'interrupt' });
   }
 
-  suspend(attempt: number, mostMb: number): Promise<SuspendAnswer> {
-    return this.#supervisor.suspend(attempt, mostMb);
+  suspend(attempt: number, maxMb: number): Promise<SuspendAnswer> {
+    return this.#supervisor.suspend(attempt, maxMb);
   }
 
   resume(attempt: number, claim?: MemoryClaim): Promise<ResumeAnswer> {

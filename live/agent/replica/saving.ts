@@ -25,13 +25,13 @@ export interface SavingDependencies {
 }
 
 /** Most save attempts. Repairing one loss in the store may reveal another. */
-const MOST_SAVES = 4;
+const MAX_SAVES = 4;
 /**
  * After states are dropped, garbage collection is repeated for blobs in their grace period. It does
  * not repeat for longer, because it would delete the first blobs of a slow transfer.
  */
 const COLLECT_AGAIN_MS = 10_000;
-const MOST_REPEATS = 7;
+const MAX_REPEATS = 7;
 
 /**
  * Schedules saves of a kernel to the external store while this replica is the Raft leader, and
@@ -68,7 +68,7 @@ export class ReplicaSaving implements Savable {
         : type === 'end' && entry.command?.is === 'drop';
     if (drops) {
       this.#droppedAt = this.#deps.table.log.applied;
-      this.#repeatsUntil = this.#deps.now() + MOST_REPEATS * COLLECT_AGAIN_MS;
+      this.#repeatsUntil = this.#deps.now() + MAX_REPEATS * COLLECT_AGAIN_MS;
     } else if (type === 'saved') return;
     this.#saveIfChanged();
     // Save at once, or a restore could bring back the state that the user has discarded.
@@ -172,7 +172,7 @@ export class ReplicaSaving implements Savable {
         'Start its agent with --store.',
       );
     const checked = table.log.meta?.visits === true ? 'listed' : 'read-back';
-    for (let tried = 0; tried < MOST_SAVES; tried++) {
+    for (let tried = 0; tried < MAX_SAVES; tried++) {
       const { saved, changedAt } = table.log;
       if (!this.#leads)
         throw new NbosError('not-leader', `kernel ${kernel} is not led by this host`);
@@ -181,7 +181,7 @@ export class ReplicaSaving implements Savable {
     }
     throw new NbosError(
       'store-corrupt',
-      `${saver.storeName} did not have all of kernel ${kernel} after ${MOST_SAVES} saves`,
+      `${saver.storeName} did not have all of kernel ${kernel} after ${MAX_SAVES} saves`,
       'Check that the store neither evicts nor expires objects.',
     );
   }

@@ -86,8 +86,8 @@ export class KernelTable {
   async keep(delta: Delta, voters: readonly string[]): Promise<Delta> {
     const { kernel, blobs, entryBytes, tableBytes } = this.#deps;
     const folder = blobs.directory(kernel);
-    const most = Math.min(entryBytes, Math.max(0, tableBytes - this.#inlineBytes()));
-    const fitting = await withFewerInline(delta, most, (blob, bytes) =>
+    const max = Math.min(entryBytes, Math.max(0, tableBytes - this.#inlineBytes()));
+    const fitting = await withFewerInline(delta, max, (blob, bytes) =>
       writeWhole(join(folder, blob.hash), bytes, { durable: false }),
     );
     this.#checkRoom(fitting);

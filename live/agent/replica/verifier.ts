@@ -80,14 +80,14 @@ interface Run {
  * Most comparisons per verification of variables that background threads keep changing. After that,
  * an urgent verification counts them as skipped.
  */
-const MOST_ROUNDS = 3;
+const MAX_ROUNDS = 3;
 /** Ids of the helper's own bookkeeping, which changes too often to start a verification. */
 const UNVERIFIED = new RegExp(
   '^ambient:(history-\\d+|imports|import-folders|last-outputs|told|un(tested|repeated)|' +
     'verification|start-path|versions|changed-files|caveats)$',
 );
 const UNITS_PER_REQUEST = 200;
-const MOST_DOUBLINGS = 4;
+const MAX_DOUBLINGS = 4;
 /** The longest wait after a first failure. */
 const MAX_RETRY_MS = 60_000;
 const NO_MEMORY = 'too little memory is free for a second process';
@@ -308,7 +308,7 @@ export class Verifier {
     if (this.#isObsolete(run)) return;
     log.warn({ kernel, err: error }, 'variables could not be verified');
     const { originals } = run;
-    const doublings = Math.min(originals.failures++, MOST_DOUBLINGS);
+    const doublings = Math.min(originals.failures++, MAX_DOUBLINGS);
     originals.dueAt = now() + backoffMs(Math.min(limits.verifyIdleMs, MAX_RETRY_MS), doublings);
     // The next attempt measures the free memory first, so a first shortage needs no backoff.
     if (run.isUrgent && originals.lacksMemory && doublings === 0) originals.dueAt = now();
@@ -320,7 +320,7 @@ export class Verifier {
     const { table } = this.#deps;
     const { originals } = run;
     if (!(await this.#collect(run))) return;
-    for (let round = 0; round < MOST_ROUNDS && originals.pending.size > 0; round++) {
+    for (let round = 0; round < MAX_ROUNDS && originals.pending.size > 0; round++) {
       const versions = new Map([...originals.pending].map((id) => [id, this.#versionOf(id)]));
       const outcomes = await this.#compareAll(run, versions);
       if (outcomes === undefined) {

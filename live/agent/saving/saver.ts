@@ -87,7 +87,7 @@ export class Saver {
    */
   async save(kernel: string, savable: Savable, changedAt: number): Promise<void> {
     if (this.#kernels.get(kernel)?.savable !== savable) this.changed(kernel, savable);
-    for (let round = 0; round < MOST_JOINED && !this.#closed; round++) {
+    for (let round = 0; round < MAX_JOINED && !this.#closed; round++) {
       if (savable.isSaved(changedAt)) return;
       const saving = this.#kernels.get(kernel);
       if (saving?.savable !== savable) break;
@@ -164,9 +164,9 @@ export class Saver {
     const now = this.#deps.now();
     if (this.#closed || (this.#outage !== undefined && now < this.#outage.until)) return;
     // During an outage, one attempt at a time is enough.
-    const most = this.#outage === undefined ? this.#limits.atOnce : 1;
+    const max = this.#outage === undefined ? this.#limits.atOnce : 1;
     for (const [id, kernel] of this.#kernels) {
-      if (this.#running >= most) return;
+      if (this.#running >= max) return;
       if (!kernel.isDue(now)) continue;
       // Move the kernel to the back of the queue, for fairness.
       this.#kernels.delete(id);
@@ -174,7 +174,7 @@ export class Saver {
       this.#save(kernel);
     }
     for (const [kernel, removal] of this.#ended) {
-      if (this.#running >= most) return;
+      if (this.#running >= max) return;
       // Delete a closed kernel from the store after its last upload, or that upload would remain.
       const isWriting = [...this.#finishing].some((saving) => saving.kernel === kernel);
       if (!isWriting && removal.notBefore <= now) this.#remove(kernel, removal);
@@ -267,16 +267,16 @@ export class Saver {
     }
     const { retryMs, maxRetryMs } = this.#limits;
     const waitMs = backoffMs(retryMs, this.#outage.tries, maxRetryMs);
-    this.#outage.tries = Math.min(this.#outage.tries + 1, MOST_DOUBLINGS);
+    this.#outage.tries = Math.min(this.#outage.tries + 1, MAX_DOUBLINGS);
     this.#outage.until = now + waitMs;
   }
 }
 
 const NOTHING: ReadonlySet<string> = new Set();
 const OF_STORE: ReadonlySet<string> = new Set(['store-unreachable', 'store-denied', 'disk-full']);
-const MOST_DOUBLINGS = 20;
+const MAX_DOUBLINGS = 20;
 /**
  * Most uploads of a kernel that one call of `Saver.save` waits for. One is not enough, because an
  * upload in progress may have begun before the change that must be saved.
  */
-const MOST_JOINED = 3;
+const MAX_JOINED = 3;

@@ -9,7 +9,7 @@ export const YIELD: Outcome = { type: 'yield' };
 /**
  * If more processes than this end while a cell is prepared, the cell goes back to the scheduler.
  */
-const MOST_REPLACEMENTS = 5;
+const MAX_REPLACEMENTS = 5;
 
 /** Takes on a cell that the log has started on this replica, and begins preparing it to run. */
 export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 'fault'>): void {
@@ -129,7 +129,7 @@ export function loseProcess(context: Context, why: string): void {
     enter(context, phase, 'load');
     // Do not count a process that ended while loading variables: KernelProcess limits those
     // retries.
-    if (task?.to !== 'load' && ++phase.replacements > MOST_REPLACEMENTS) conclude(context, YIELD);
+    if (task?.to !== 'load' && ++phase.replacements > MAX_REPLACEMENTS) conclude(context, YIELD);
   } else if (cell.result !== undefined) concludeWithResult(context, cell);
   else if (phase.is !== 'over') conclude(context, outcomeOfLoss(context, cell, why));
 }

@@ -54,7 +54,7 @@ export interface Context {
 
 /** Delay before GPUs that could not be taken or opened are tried again. */
 export const RETRY_MS = 100;
-const MOST_NOTES = 5;
+const MAX_NOTES = 5;
 
 /**
  * Asks the Supervisor to start an asynchronous task. The result arrives as a `task-ended` event.
@@ -67,7 +67,7 @@ export function perform({ state, effects }: Context, task: Task): void {
 
 /** Adds a line for the user, which is shown under the next cell. */
 export function note({ state }: Context, text: string): void {
-  if (!state.notes.includes(text)) state.notes = [...state.notes, text].slice(-MOST_NOTES);
+  if (!state.notes.includes(text)) state.notes = [...state.notes, text].slice(-MAX_NOTES);
 }
 
 /** Whether CUDA has started in the kernel's own process, as opposed to a child. */

@@ -133,8 +133,8 @@ export class Supervisor {
       await new Promise<void>((resolve) => this.#awaitingIdle.push(resolve));
   }
 
-  suspend(attempt: number, mostMb: number): Promise<SuspendAnswer> {
-    return this.#ask(attempt, { to: 'suspend', mostMb });
+  suspend(attempt: number, maxMb: number): Promise<SuspendAnswer> {
+    return this.#ask(attempt, { to: 'suspend', maxMb });
   }
 
   resume(attempt: number, claim?: MemoryClaim): Promise<ResumeAnswer> {

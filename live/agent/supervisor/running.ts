@@ -128,7 +128,7 @@ function measured(context: Context, cell: Cell, size: Size | undefined): void {
   const holdsNothing = context.ledger.isShared() && context.ledger.kept() === undefined;
   if (reason !== '' && size.reason === '' && holdsNothing) suspend(context, cell, undefined);
   else if (reason !== '') refuseToPark(context, cell, reason);
-  else if (request.to === 'suspend' && usedMb > request.mostMb)
+  else if (request.to === 'suspend' && usedMb > request.maxMb)
     answer(context, cell, { refused: 'large', usedMb });
   else perform(context, { to: 'park', cell, usedMb });
 }

@@ -138,7 +138,7 @@ export interface Suspended {
  * the gateway has been silent for too long.
  */
 export type SuspensionRequest =
-  | { readonly to: 'suspend'; readonly mostMb: number }
+  | { readonly to: 'suspend'; readonly maxMb: number }
   | { readonly to: 'resume' | 'resume-alone'; readonly claim?: MemoryClaim | undefined };
 
 /**

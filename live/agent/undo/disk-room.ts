@@ -54,13 +54,13 @@ export class DiskRoom {
     if (looksFree && (bytes === 0 || this.#queue.activeCount > 0))
       return bytes > 0 && this.#queue(() => true);
     return this.#queue(async () => {
-      const least = looksFree ? bytes : lacking();
-      if (least <= 0) return true;
+      const min = looksFree ? bytes : lacking();
+      if (min <= 0) return true;
       // Only the kernel's own word shows a quota, so it costs other kernels nothing.
       const holders = this.#holders(kernel).filter(
         ([each]) => !looksFree || each.kernel === kernel,
       );
-      if (!(await this.#drop(holders, least, least + SPARE_BYTES * 4 ** failures))) return false;
+      if (!(await this.#drop(holders, min, min + SPARE_BYTES * 4 ** failures))) return false;
       const until = performance.now() + FREED_MS;
       while ((looksFree || lacking() > 0) && performance.now() < until) await sleep(FREED_POLL_MS);
       return true;
@@ -73,8 +73,8 @@ export class DiskRoom {
       void this.#queue(() => this.#drop(this.#holders(kernel), 1, bytes + MB));
   }
 
-  async #drop(holders: [Kernel, number][], least: number, bytes: number): Promise<boolean> {
-    if (holders.reduce((sum, [, has]) => sum + has, 0) < least) return false;
+  async #drop(holders: [Kernel, number][], min: number, bytes: number): Promise<boolean> {
+    if (holders.reduce((sum, [, has]) => sum + has, 0) < min) return false;
     const trims = planTrims(holders, bytes);
     const kernels = trims.map(([each]) => each.kernel);
     this.#log.warn(

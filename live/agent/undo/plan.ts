@@ -156,5 +156,5 @@ function namesOf(units: readonly Unit[]): Set<string> {
  */
 function unusedVersion({ units, history, applied }: KernelLog): number {
   const all = [...units.values(), ...history.pastUnits()];
-  return all.reduce((most, { version }) => Math.max(most, version), 0) + applied;
+  return all.reduce((max, { version }) => Math.max(max, version), 0) + applied;
 }

@@ -3,10 +3,10 @@ import type { Trace } from '../../../traces/native/trace.ts';
 import type { PlayedCell, PlayedSession } from './session-player.ts';
 
 /** The first `most` sessions of a trace, with submission times converted to think times. */
-export function playedSessions(trace: Trace, most: number): PlayedSession[] {
+export function playedSessions(trace: Trace, max: number): PlayedSession[] {
   const { sessions, cells, shapes } = trace;
   const gpusOf = (shape: number): number => shapes[shape]!.gpuMillis / 1000;
-  const count = Math.min(most, sessions.count);
+  const count = Math.min(max, sessions.count);
   return Array.from({ length: count }, (_, number) => {
     const openAtMs = sessions.startMs[number]!;
     let ready = openAtMs;

@@ -9,7 +9,7 @@ import { merged, Usage } from './gpus-in-use.ts';
 import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';
 
 /** Maximum number of sessions whose timeline rows are reported to the gateway. */
-const MOST_ROWS = 200;
+const MAX_ROWS = 200;
 /**
  * Charts span this multiple of the trace's duration, because a live run ends later than its trace.
  */
@@ -94,9 +94,9 @@ export class Progress {
     return this.#usage.values();
   }
 
-  /** The up-to-date timeline chart rows of the first MOST_ROWS sessions, with their session ids. */
+  /** The up-to-date timeline chart rows of the first MAX_ROWS sessions, with their session ids. */
   rows(): [id: string, row: SessionRow][] {
-    const shown = [...this.#rows].slice(0, MOST_ROWS);
+    const shown = [...this.#rows].slice(0, MAX_ROWS);
     const atMs = this.#now();
     return shown.map(([id, known]) => {
       this.#draw(known, atMs);

@@ -8,7 +8,7 @@ import { newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Exchange } from './evidence.ts';
 
-const MOST_OUTPUT_CHARS = 30_000;
+const MAX_OUTPUT_CHARS = 30_000;
 
 interface Running {
   readonly id: string;
@@ -106,7 +106,7 @@ export class Notebook {
     const { status, ename = status, evalue = '', text, traceback } = content;
     if (type === 'stream' || type === 'error') {
       const printed = stripVTControlCharacters([text ?? traceback].flat().join('\n'));
-      exchange.output = (exchange.output + printed).slice(-MOST_OUTPUT_CHARS);
+      exchange.output = (exchange.output + printed).slice(-MAX_OUTPUT_CHARS);
     } else if (type === 'execute_reply') {
       exchange.status = String(status);
       if (status !== 'ok') running.failure = `${ename}: ${evalue}`;

@@ -10,7 +10,7 @@ import { clientGone, kernelFor, tooLate } from './client-gone.ts';
 
 const ENV_VALUE_CHARS = 32_768;
 const SUCCESSOR_CHARS = 256;
-const MOST_ENV = 200;
+const MAX_ENV = 200;
 /**
  * Limit on the total size of the environment variables that a client sets for a kernel. Each report
  * from a host repeats the variables of all its kernels.
@@ -37,7 +37,7 @@ const ENV = z
           .max(ENV_VALUE_CHARS)
           .refine((value) => !value.includes('\0'), 'has a NUL'),
       )
-      .refine((env) => Object.keys(env).length <= MOST_ENV, `has more than ${MOST_ENV} variables`)
+      .refine((env) => Object.keys(env).length <= MAX_ENV, `has more than ${MAX_ENV} variables`)
       .refine(
         (env) => JSON.stringify(env).length <= ENV_CHARS,
         `has more than ${ENV_CHARS} characters`,

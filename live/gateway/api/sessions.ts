@@ -61,15 +61,15 @@ interface Making {
  * notebook could attach to another user's kernel.
  */
 class Sessions {
-  readonly #mostFurther: number;
+  readonly #maxFurther: number;
   readonly #service: KernelService;
   /** sessions other than each kernel's first, by session id */
   readonly #further = new Map<string, { kernel: string; fields: SessionFields }>();
   /** sessions being created, by user and path */
   readonly #making = new Map<string, Making>();
 
-  constructor(service: KernelService, mostFurther: number) {
-    this.#mostFurther = mostFurther;
+  constructor(service: KernelService, maxFurther: number) {
+    this.#maxFurther = maxFurther;
     this.#service = service;
   }
 
@@ -123,7 +123,7 @@ class Sessions {
   #add(kernel: string, fields: SessionFields): void {
     this.#further.set(fields.id, { kernel, fields });
     const same = [...this.#further].filter(([, each]) => each.kernel === kernel);
-    if (same.length > this.#mostFurther) this.#further.delete(same[0]![0]);
+    if (same.length > this.#maxFurther) this.#further.delete(same[0]![0]);
   }
 
   /** Finds the kernel that another browser tab uses for this notebook, so that both share it. */

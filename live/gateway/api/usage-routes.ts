@@ -7,9 +7,9 @@ import type { HttpLimits } from '../http/limits.ts';
 import type { Route } from '../http/responses.ts';
 import type { Users } from '../users/users.ts';
 
-const MOST = z.number().min(0).max(1e9).nullable().exactOptional();
+const MAX = z.number().min(0).max(1e9).nullable().exactOptional();
 export const CHANGE = z.strictObject({
-  ...perQuota(() => MOST),
+  ...perQuota(() => MAX),
   weight: z.number().min(0.001).max(1e6).nullable().exactOptional(),
   priority: z.number().min(-1e6).max(1e6).nullable().exactOptional(),
 });

@@ -57,7 +57,7 @@ export class Allowance {
     return this.#options.hosts.get(host)?.hello?.checksNeed === true;
   }
 
-  most(kernel: LiveKernel): number {
+  max(kernel: LiveKernel): number {
     const { gpus, gpuHours } = this.#options.quotas.usageOf(kernel.meta.userId);
     if (gpuHours.most > 0 && gpuHours.used >= gpuHours.most) return 0;
     return Math.min(this.#ofHosts(kernel), gpus.most || Number.POSITIVE_INFINITY);
@@ -67,12 +67,12 @@ export class Allowance {
   whyNot(kernel: LiveKernel, gpuMillis: number): string {
     if (gpuMillis === 0) return '';
     const ofQuota = this.#options.quotas.whyNot(kernel.meta.userId, gpuMillis, kernel.isJob);
-    const most = this.#ofHosts(kernel);
-    if (ofQuota !== '' || gpuMillis <= most * 1000) return ofQuota;
-    const has = most === 0 ? 'any' : `more than ${most}`;
+    const max = this.#ofHosts(kernel);
+    if (ofQuota !== '' || gpuMillis <= max * 1000) return ofQuota;
+    const has = max === 0 ? 'any' : `more than ${max}`;
     const refusal = `${gpusText(gpuMillis / 1000)} cannot be provided: no connected host has ${has}.`;
     if (kernel.isJob) return refusal;
-    const can = this.most(kernel);
+    const can = this.max(kernel);
     const advice = this.isPerCell
       ? `Begin the cell with %%gpus ${can}, or run %gpus ${can} for the whole notebook.`
       : `Start a kernel with KERNEL_GPUS=${can}.`;
@@ -101,30 +101,30 @@ export class Allowance {
     const isAway = ownHosts.some((id) => this.#options.hosts.get(id)?.hello === undefined);
     // A host that has not reported to this gateway had the GPUs that its kernel was using.
     const used = isAway ? Math.ceil(usualNeed(meta).gpuMillis / 1000) : 0;
-    return Math.max(used, this.mostOnOneHost(ownHosts));
+    return Math.max(used, this.maxOnOneHost(ownHosts));
   }
 
   /** The GPUs of the largest host that is configured, or has described itself. */
-  get #mostCounted(): number {
+  get #maxCounted(): number {
     return Math.max(...this.#options.loop.core.state.hostTypes.map(({ gpus }) => gpus));
   }
 
   /** The number of GPUs for a kernel if neither the client nor the kernelspec specifies one. */
   get defaultGpus(): number {
-    return Math.min(1, this.#mostCounted);
+    return Math.min(1, this.#maxCounted);
   }
 
   /**
    * The largest number of GPUs that a single host can offer a kernel. Hosts that are down or
    * drained count too, because they may come back.
    */
-  mostOnOneHost(ownHosts: readonly string[] = []): number {
+  maxOnOneHost(ownHosts: readonly string[] = []): number {
     const { hosts, provisioning, expected } = this.#options;
     const awaited = [...expected, ...ownHosts];
     const isUnknown = awaited.some((id) => hosts.get(id)?.hello === undefined);
     const reported = hosts.all().flatMap(({ hello }) => hello?.gpus ?? []);
-    if (isUnknown || provisioning.startsHosts || reported.length === 0) return this.#mostCounted;
-    return Math.min(this.#mostCounted, Math.max(...reported));
+    if (isUnknown || provisioning.startsHosts || reported.length === 0) return this.#maxCounted;
+    return Math.min(this.#maxCounted, Math.max(...reported));
   }
 
   /** The GPUs of each host that has reported, and of each type of machine that can be rented. */
@@ -205,10 +205,10 @@ export class Allowance {
    * @throws NbosError request-invalid
    */
   admitKernel({ need: { gpuMillis }, gpuType }: KernelMeta): void {
-    if (gpuMillis > this.#mostCounted * 1000)
+    if (gpuMillis > this.#maxCounted * 1000)
       throw new NbosError(
         'request-invalid',
-        `the kernel asks for ${gpuMillis / 1000} GPUs, and no host has more than ${this.#mostCounted}`,
+        `the kernel asks for ${gpuMillis / 1000} GPUs, and no host has more than ${this.#maxCounted}`,
         'Ask for fewer, by KERNEL_GPUS or the kernelspec.',
       );
     const why = this.whyNoType(gpuType, gpuMillis);

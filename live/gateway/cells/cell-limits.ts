@@ -31,7 +31,7 @@ interface Limit {
   readonly name: 'maxCellMs' | 'idleGpuMs' | 'maxOutputMb' | 'unattendedMs';
   readonly used: number;
   /** describes the limit, to complete "cells may not ..." */
-  readonly rule: (most: number) => string;
+  readonly rule: (max: number) => string;
 }
 
 /**
@@ -101,11 +101,11 @@ export class CellLimits {
       },
     ];
     for (const limit of all) {
-      const most = limits[limit.name];
-      if (most === 0 || limit.used < most * limits.cellWarnShare) continue;
-      if (limit.used >= most) this.interrupt(kernel, cell, limit.rule(most));
+      const max = limits[limit.name];
+      if (max === 0 || limit.used < max * limits.cellWarnShare) continue;
+      if (limit.used >= max) this.interrupt(kernel, cell, limit.rule(max));
       else if (!watched.warned.has(limit.name) && isInteractive(cell.submit))
-        this.#say(kernel, cell, `will be interrupted soon: cells may not ${limit.rule(most)} here`);
+        this.#say(kernel, cell, `will be interrupted soon: cells may not ${limit.rule(max)} here`);
       watched.warned.add(limit.name);
     }
   }

@@ -5,13 +5,13 @@ import type { Uses } from '../shared.ts';
 
 /** How far a forecast looks ahead. */
 export const HORIZON_MS = 7_200_000;
-const LEAST_STEP_MS = 2_000;
+const MIN_STEP_MS = 2_000;
 /**
  * Each time step of a forecast is this fraction of the time simulated so far. A forecast therefore
  * takes about 100 steps, and has a resolution of 5 %.
  */
 const STEP_SHARE = 0.05;
-const MOST_EVENTS_A_STEP = 1_000;
+const MAX_EVENTS_A_STEP = 1_000;
 /** A forecast is computed in bursts, and takes about this share of the gateway's time at most. */
 const CPU_SHARE = 0.02;
 const BURST_MS = 10;
@@ -107,7 +107,7 @@ function* turnsAhead(real: Core, now: number, shown: Turns): Generator<void, Tur
     for (const { state, session } of waiting.values())
       if (state === 'gpu-wait') core.step({ kind: 'timer', at, timer: 'pin', key: session }, true);
     let event: Event | undefined = { kind: 'batch-ended', at };
-    for (let count = 0; event !== undefined && count < MOST_EVENTS_A_STEP; count++) {
+    for (let count = 0; event !== undefined && count < MAX_EVENTS_A_STEP; count++) {
       yield;
       core.step(event);
       event = hostAnswer(core);
@@ -118,7 +118,7 @@ function* turnsAhead(real: Core, now: number, shown: Turns): Generator<void, Tur
       shown.set(key, turns.get(key)!);
       waiting.delete(key);
     }
-    ms += Math.max(LEAST_STEP_MS, Math.round(ms * STEP_SHARE));
+    ms += Math.max(MIN_STEP_MS, Math.round(ms * STEP_SHARE));
   }
   return turns;
 }

@@ -1,4 +1,4 @@
-import { hasTooManyValues, MOST_VALUES, parseObject, readField } from '../../jupyter/fields.ts';
+import { hasTooManyValues, MAX_VALUES, parseObject, readField } from '../../jupyter/fields.ts';
 import { streamNote, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
@@ -83,14 +83,14 @@ export class Intake {
     const need = needOf(cellNeed ?? usualNeed(kernel.meta), hints);
     const isUsual = need.gpuMillis > 0 && hints.gpus === undefined;
     const onDemand = isUsual && allowance.isOnDemand(kernel) && isPlainCell(request);
-    const most = Math.max(onDemand ? 0 : need.gpuMillis, cellNeed?.gpuMillis ?? 0);
+    const max = Math.max(onDemand ? 0 : need.gpuMillis, cellNeed?.gpuMillis ?? 0);
     const cellGpuType = allowance.isPerCell ? hints.notebookGpuType : undefined;
     const gpuType = allowance.isPerCell
       ? (hints.gpuType ?? cellGpuType ?? kernel.meta.cellGpuType)
       : '';
     const why =
       hints.refusal ??
-      (allowance.whyNot(kernel, most) ||
+      (allowance.whyNot(kernel, max) ||
         allowance.whyNotChosen(kernel, cellNeed?.gpuMillis, cellGpuType) ||
         allowance.whyNotOnType(kernel, gpuType, onDemand && !hints.gpuType ? 0 : need.gpuMillis));
     if (why !== '') {
@@ -156,7 +156,7 @@ export class Intake {
     if (this.#overfills(kernel, requestBytes(message)))
       return 'too much code waits for your kernels (userQueueBytes): let some cells finish';
     if ([message.metadata, message.content].some(hasTooManyValues))
-      return `the request has more than ${MOST_VALUES} values`;
+      return `the request has more than ${MAX_VALUES} values`;
     return this.#options.isDraining() ? 'the gateway is shutting down' : '';
   }
 

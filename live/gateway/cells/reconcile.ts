@@ -17,7 +17,7 @@ export interface ReconcilerOptions extends Uses<'loop' | 'links' | 'log' | 'isHe
 }
 
 const ASK_AGAIN_MS = 50;
-const MOST_ASKED = 100;
+const MAX_ASKED = 100;
 
 /**
  * Reconciles the gateway's view of a kernel's cells with its log. They can differ because an
@@ -49,7 +49,7 @@ export class Reconciler {
   }
 
   async #fetchReport(kernel: LiveKernel): Promise<void> {
-    for (let asked = 0; asked < MOST_ASKED && !kernel.isOver; asked++) {
+    for (let asked = 0; asked < MAX_ASKED && !kernel.isOver; asked++) {
       const report = await this.#reportOf(kernel, asked);
       if (report !== undefined) {
         this.take(kernel, report);

@@ -37,7 +37,7 @@ export class Suspensions {
   readonly #options: SuspensionsOptions;
   /** cells for which a suspend or resume request to the agent is in flight */
   readonly #asked = new WeakSet<Cell>();
-  readonly #mostMb = new WeakMap<Cell, number>();
+  readonly #maxMb = new WeakMap<Cell, number>();
   /** cells whose user was already told that the cell could not be suspended */
   readonly #refused = new WeakSet<Cell>();
 
@@ -58,7 +58,7 @@ export class Suspensions {
         loop.post({ kind: 'suspension-refused', execution, ticket, why });
         return;
       }
-      this.#mostMb.set(cell, effect.mostMb);
+      this.#maxMb.set(cell, effect.mostMb);
     }
     if (runs) this.align(kernel!);
   }
@@ -80,7 +80,7 @@ export class Suspensions {
     if (this.#asked.has(cell)) return;
     const state = execution?.state;
     const isStopped = (execution?.turn?.stoppedAt ?? -1) !== -1;
-    if (state === 'suspending') this.#suspend(kernel, cell, this.#mostMb.get(cell) ?? 0);
+    if (state === 'suspending') this.#suspend(kernel, cell, this.#maxMb.get(cell) ?? 0);
     else if (state !== 'suspended' && (isStopped || isSuspended)) this.#resume(kernel, cell);
     else if (state === 'suspended' && isSuspended === false)
       this.#suspend(kernel, cell, Number.MAX_SAFE_INTEGER);
@@ -103,9 +103,9 @@ export class Suspensions {
     loop.post({ kind: 'execution-yielded', execution, ticket, needs });
   }
 
-  #suspend(kernel: LiveKernel, cell: Cell, mostMb: number): void {
+  #suspend(kernel: LiveKernel, cell: Cell, maxMb: number): void {
     const { execution, ticket } = cell;
-    this.#ask(kernel, cell, { t: 'suspend-cell', mostMb }, (answer) => {
+    this.#ask(kernel, cell, { t: 'suspend-cell', mostMb: maxMb }, (answer) => {
       if ('refused' in answer && answer.refused === 'unparkable')
         this.#tellRefusal(kernel, cell, answer.reason ?? 'its process cannot be parked');
       const about = { execution, ticket, usedMb: answer.usedMb };

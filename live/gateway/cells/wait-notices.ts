@@ -283,9 +283,9 @@ export class WaitNotices {
       return because(`the variables come back from the store${why}.`);
     }
     if (execution?.state === 'quota-wait') {
-      const most = gpusText(session!.quota!.gpuMillis / 1000);
+      const max = gpusText(session!.quota!.gpuMillis / 1000);
       return because(
-        `your cells may hold ${most} at once, and those of your other notebooks came first.`,
+        `your cells may hold ${max} at once, and those of your other notebooks came first.`,
       );
     }
     if (!kernel.life.everReady && kernel.line.count === 0 && !kernel.isJob && !kernel.isPerCell)

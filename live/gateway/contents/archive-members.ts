@@ -3,7 +3,7 @@ import { access, lstat, readlink } from 'node:fs/promises';
 import { succeeds } from '../../async/succeeds.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
-import { inFolder, MOST_DEPTH, namesIn, type TreeLimits, tooMany, withFile } from './held-files.ts';
+import { inFolder, MAX_DEPTH, namesIn, type TreeLimits, tooMany, withFile } from './held-files.ts';
 import { denied } from './walk.ts';
 
 /** The trash, unfinished saves and installed packages. */
@@ -31,8 +31,8 @@ export async function membersOf(
 ): Promise<Member[]> {
   const listed: Member[] = [];
   const scan = async (folder: OpenFolder, above: readonly string[]): Promise<void> => {
-    if (above.length > MOST_DEPTH)
-      throw new Refusal(400, `${path} has more than ${MOST_DEPTH} levels`);
+    if (above.length > MAX_DEPTH)
+      throw new Refusal(400, `${path} has more than ${MAX_DEPTH} levels`);
     await check(await folder.stat());
     for (const name of (await namesIn(folder, path, entries)).sort()) {
       if (LEFT_OUT.test(name)) continue;

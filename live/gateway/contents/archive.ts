@@ -21,10 +21,10 @@ export async function downloadFolder(
   context: ApiContext,
   files: Files,
   path: string,
-  most: number,
+  max: number,
 ): Promise<Response> {
   const { name } = await files.entry(path);
-  const members = await files.members(path, most);
+  const members = await files.members(path, max);
   const large = members.find(({ size }) => size > MAX_FILE_BYTES);
   if (large !== undefined)
     throw new Refusal(

@@ -26,7 +26,7 @@ import { Refusal } from '../http/responses.ts';
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_NOFOLLOW, O_NONBLOCK, W_OK } = constants;
 const READ_BYTES = 1024 * 1024;
 /** Greatest depth of a directory tree. Each level of recursion holds a directory open. */
-export const MOST_DEPTH = 64;
+export const MAX_DEPTH = 64;
 const COPY_MODE_MS = 30_000;
 
 /** A file or directory, identified by its open parent directory and its name there. */
@@ -178,9 +178,9 @@ export async function inFolder<T>(
  * Lists up to `most` names: a kernel can create more than fit in memory.
  * @throws Refusal 413
  */
-export async function namesIn(folder: OpenFolder, path: string, most: number): Promise<string[]> {
+export async function namesIn(folder: OpenFolder, path: string, max: number): Promise<string[]> {
   const names: string[] = [];
-  for await (const name of eachName(folder)) if (names.push(name) > most) throw tooMany(path, most);
+  for await (const name of eachName(folder)) if (names.push(name) > max) throw tooMany(path, max);
   return names;
 }
 
@@ -191,10 +191,10 @@ export async function* eachName(folder: OpenFolder): AsyncGenerator<string> {
     yield nameOfBytes(Buffer.from(name));
 }
 
-export function tooMany(path: string, most: number): Refusal {
+export function tooMany(path: string, max: number): Refusal {
   return new Refusal(
     413,
-    `${path || '/'} has more than ${most} entries: work on it from a cell, or have an admin raise folderEntries`,
+    `${path || '/'} has more than ${max} entries: work on it from a cell, or have an admin raise folderEntries`,
   );
 }
 
@@ -230,7 +230,7 @@ export function treeOf(top: Named, path: string, limits: TreeLimits): Promise<Tr
         `Can't copy folders larger than ${limits.bytes} bytes (copyBytes): copy ${path} in a cell`,
       );
     if (!stats.isDirectory()) return tree;
-    if (depth > MOST_DEPTH) throw new Refusal(400, `${path} has more than ${MOST_DEPTH} levels`);
+    if (depth > MAX_DEPTH) throw new Refusal(400, `${path} has more than ${MAX_DEPTH} levels`);
     await limits.check(stats);
     await inFolder(place, async (folder) => {
       for (const name of await namesIn(folder, path, limits.entries))
@@ -273,7 +273,7 @@ export async function deleteTree(
   budget: Pick<TreeLimits, 'entries' | 'check'>,
   depth = 0,
 ): Promise<void> {
-  if (budget.entries <= 0 || depth > MOST_DEPTH + 1)
+  if (budget.entries <= 0 || depth > MAX_DEPTH + 1)
     throw new Refusal(413, `${place.name} is in a tree that is too large to delete at once`);
   const path = place.folder.rawAt(place.name);
   const stats = await lstat(path);

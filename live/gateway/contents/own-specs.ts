@@ -15,8 +15,8 @@ const VENV = '.venv';
 /** Where `ipykernel install --user` writes, below a home directory. */
 const INSTALLED = '.local/share/jupyter/kernels';
 const NAME = /^[\w.-]{1,90}$/;
-const MOST_ENTRIES = 500;
-const MOST_DEPTH = 20;
+const MAX_ENTRIES = 500;
+const MAX_DEPTH = 20;
 const SPEC_BYTES = 16_384;
 
 const TEXT = z.string().regex(/^[^\0]*$/);
@@ -72,7 +72,7 @@ async function projectsOf(search: SpecSearch): Promise<string[]> {
   const visible = (await namesAt(search, top)).filter((name) => !name.startsWith('.'));
   const above = near
     .filter((path) => isIn(path, top))
-    .map((path) => relative(top, path).split('/', MOST_DEPTH))
+    .map((path) => relative(top, path).split('/', MAX_DEPTH))
     .flatMap((names) => names.map((_, last) => names.slice(0, last + 1).join('/')));
   const all = [...new Set(['', ...visible, ...above])];
   return all.filter((path) => !isOfOthers?.(path.split('/')[0]!));
@@ -122,7 +122,7 @@ function ownSpec(name: string, spec: z.input<typeof KERNEL_JSON>): KernelSpec {
 }
 
 async function namesAt(search: SpecSearch, path: string): Promise<string[]> {
-  return (await at(search, path, (folder) => namesIn(folder, path, MOST_ENTRIES)))?.sort() ?? [];
+  return (await at(search, path, (folder) => namesIn(folder, path, MAX_ENTRIES)))?.sort() ?? [];
 }
 
 /** Calls `use` in a directory. Undefined if something is missing or cannot be read. */

@@ -128,10 +128,10 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
   ];
 }
 
-async function answerOfTrash(context: ApiContext, files: Files, most: number): Promise<Response> {
-  if (context.req.method !== 'DELETE') return context.json(await files.listTrash(most));
-  for (let round = 0; round < TRASH_ROUNDS; round++) if (!(await files.emptyTrash(most))) break;
-  const [left] = await files.listTrash(most);
+async function answerOfTrash(context: ApiContext, files: Files, max: number): Promise<Response> {
+  if (context.req.method !== 'DELETE') return context.json(await files.listTrash(max));
+  for (let round = 0; round < TRASH_ROUNDS; round++) if (!(await files.emptyTrash(max))) break;
+  const [left] = await files.listTrash(max);
   if (left === undefined) return context.body(null, 204);
   throw new Refusal(409, `${left.path} could not be deleted: check its permissions in a terminal`);
 }

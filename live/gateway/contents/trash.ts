@@ -78,7 +78,7 @@ export function recordDeletion(top: OpenFolder, time: number, deletion: Deletion
 }
 
 /** The readable records in the trash of `top`, by time. */
-export async function deletionsIn(top: OpenFolder, most: number): Promise<Map<number, Deletion>> {
+export async function deletionsIn(top: OpenFolder, max: number): Promise<Map<number, Deletion>> {
   const all = new Map<number, Deletion>();
   const read = (place: Named) =>
     withFile(place, async (file) => {
@@ -88,7 +88,7 @@ export async function deletionsIn(top: OpenFolder, most: number): Promise<Map<nu
     });
   await succeeds(
     inFolder(trashIn(top), async (folder) => {
-      for (const name of await oldestNames(folder, RECORD, most))
+      for (const name of await oldestNames(folder, RECORD, max))
         await succeeds(read({ folder, name }));
     }),
   );
@@ -103,14 +103,14 @@ export async function forgetDeletion(top: OpenFolder, time: number): Promise<voi
  * The first `most` names that consist of `prefix`, a time and any rest. A larger trash is handled
  * in parts, so that it can still be emptied.
  */
-async function oldestNames(folder: OpenFolder, prefix: string, most: number): Promise<string[]> {
+async function oldestNames(folder: OpenFolder, prefix: string, max: number): Promise<string[]> {
   const names: string[] = [];
   let seen = 0;
   for await (const name of eachName(folder)) {
     if (name.startsWith(prefix) && /\d/.test(name.charAt(prefix.length))) names.push(name);
     if (++seen >= MAX_SCANNED) break;
   }
-  return names.sort().slice(0, most);
+  return names.sort().slice(0, max);
 }
 
 /**
@@ -119,11 +119,11 @@ async function oldestNames(folder: OpenFolder, prefix: string, most: number): Pr
  */
 export async function forDeleted(
   folder: OpenFolder,
-  most: number,
+  max: number,
   visit: (deleted: Named, entry: TrashEntry) => Promise<unknown>,
 ): Promise<void> {
   const scan = async (holder: OpenFolder, prefix: string, below: string): Promise<void> => {
-    for (const name of await oldestNames(holder, prefix, most)) {
+    for (const name of await oldestNames(holder, prefix, max)) {
       const [, time, former] = /^(\d{1,15})-(.*)/s.exec(name.slice(prefix.length)) ?? [];
       if (former === undefined) continue;
       const entry = {

@@ -9,15 +9,15 @@ import { writeWhole } from '../../files/write-whole.ts';
  */
 export class TrustedNotebooks {
   readonly #file: string | undefined;
-  readonly #most: number;
+  readonly #max: number;
   /** one hash for each pair of user and trusted notebook version, the oldest first */
   readonly #marks: Promise<Set<string>>;
   readonly #queue = pLimit(1);
 
   /** Without a `file`, trust is not persisted. */
-  constructor(file: string | undefined, most: number) {
+  constructor(file: string | undefined, max: number) {
     this.#file = file;
-    this.#most = most;
+    this.#max = max;
     const text = file === undefined ? Promise.resolve('') : readFile(file, 'utf8').catch(() => '');
     this.#marks = text.then((lines) => new Set(lines.match(/[0-9a-f]{32}(?=\n)/g)));
   }
@@ -34,9 +34,9 @@ export class TrustedNotebooks {
   async add(user: string, hash: string): Promise<void> {
     const [marks, mark, file] = [await this.#marks, markOf(user, hash), this.#file];
     if (marks.has(mark)) return;
-    const isFull = marks.add(mark).size > this.#most;
+    const isFull = marks.add(mark).size > this.#max;
     // Evict a quarter at once, so that the file is rarely rewritten.
-    if (isFull) for (const old of [...marks].slice(0, Math.ceil(this.#most / 4))) marks.delete(old);
+    if (isFull) for (const old of [...marks].slice(0, Math.ceil(this.#max / 4))) marks.delete(old);
     if (file === undefined) return;
     await this.#queue(() =>
       isFull

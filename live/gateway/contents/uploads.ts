@@ -4,12 +4,12 @@ const LAST = -1;
 
 /** Tracks the progress of chunked uploads. Jupyter numbers chunks 1, 2, … and the last one -1. */
 export class Uploads {
-  readonly #most: number;
+  readonly #max: number;
   /** next chunk number and byte offset of unfinished uploads, by user and path, oldest first */
   readonly #open = new Map<string, { next: number; offset: number }>();
 
-  constructor(most: number) {
-    this.#most = most;
+  constructor(max: number) {
+    this.#max = max;
   }
 
   /**
@@ -30,7 +30,7 @@ export class Uploads {
     if (known === undefined || (number !== LAST && number !== known.next)) throw brokenUpload(path);
     const written = await write({ offset: known.offset, isLast: number === LAST, isAlone });
     if (number !== LAST) this.#open.set(key, { next: number + 1, offset: known.offset + bytes });
-    if (this.#open.size > this.#most) this.#open.delete(this.#open.keys().next().value!);
+    if (this.#open.size > this.#max) this.#open.delete(this.#open.keys().next().value!);
     return written;
   }
 }

@@ -123,10 +123,10 @@ export class UserFiles {
    * Deletes expired entries from users' trash. Handles one user at a time, because each may need an
    * account process. Skips users whose files cannot be accessed.
    */
-  async expireTrash(users: readonly User[], most: number): Promise<void> {
+  async expireTrash(users: readonly User[], max: number): Promise<void> {
     for (const user of users)
       for (let round = 0; round < TRASH_ROUNDS; round++) {
-        const hasMore = this.of(user).then((files) => files.expireTrash(most));
+        const hasMore = this.of(user).then((files) => files.expireTrash(max));
         if (!(await hasMore.catch(() => false))) break;
       }
   }

@@ -7,7 +7,7 @@ import { isIn } from '../users/folders.ts';
 
 const PATH_CHARS = 4096;
 /** Most symbolic links followed in one path, as in Linux. */
-const MOST_LINKS = 40;
+const MAX_LINKS = 40;
 
 /** What one user sees of the workspace. */
 export interface View {
@@ -93,7 +93,7 @@ export class Walk {
     let parts = wanted;
     /** `parts` begin at the root directory, not at the workspace */
     let isOutside = false;
-    for (let links = 0; links <= MOST_LINKS; links++) {
+    for (let links = 0; links <= MAX_LINKS; links++) {
       if (!isOutside && !this.#mayReach(parts)) throw missing(wanted);
       const { root, names } = await this.#startOf(parts, isOutside).catch(() => {
         throw missing(wanted);

@@ -100,10 +100,10 @@ export class Workspace {
    * Lists a folder, sorted by name. Omits special files, and links that lead outside.
    * @throws Refusal 403, 404, and 413 for more than `most` entries
    */
-  async list(path: string, most: number): Promise<Entry[]> {
+  async list(path: string, max: number): Promise<Entry[]> {
     const parts = partsOf(path);
     return this.#inFolder(path, async (folder, isTop) => {
-      const names = (isTop && this.#folders) || (await namesIn(folder, path, most));
+      const names = (isTop && this.#folders) || (await namesIn(folder, path, max));
       const entries: Entry[] = [];
       const unlisted = this.#view.showsHidden ? '.nbos-' : '.';
       for (const name of names.filter((each) => !each.startsWith(unlisted)).sort()) {
@@ -136,9 +136,9 @@ export class Workspace {
    * Reads up to `most` bytes at `offset`.
    * @throws Refusal 403, 404, and 409 if the file has changed since `version`
    */
-  async readPiece(path: string, version: Entry, offset: number, most: number): Promise<Buffer> {
+  async readPiece(path: string, version: Entry, offset: number, max: number): Promise<Buffer> {
     return this.#withFile(path, async (file) => {
-      const piece = Buffer.alloc(Math.min(most, version.size - offset));
+      const piece = Buffer.alloc(Math.min(max, version.size - offset));
       const { bytesRead } = await file.read(piece, 0, piece.length, offset);
       const { size, mtime } = await file.stat();
       const isUnchanged = size === version.size && mtime.getTime() === version.modifiedAt.getTime();
@@ -183,7 +183,7 @@ export class Workspace {
     path: string,
     bytes: Uint8Array,
     { offset, isLast, isAlone }: Chunk,
-    most: number,
+    max: number,
   ): Promise<{ entry: Entry; isNew: boolean }> {
     return this.#changed(path, true, async (place) => {
       const { folder, name, found } = place;
@@ -205,7 +205,7 @@ export class Workspace {
       if (isAlone && (found || (await succeeds(lstat(folder.at(part.name))))))
         throw brokenUpload(path);
       if (offset === 0) {
-        await removeAbandoned(part, most);
+        await removeAbandoned(part, max);
         await create(part, bytes, found && KEEP_PRIVATE);
       } else
         await withFile(part, append, constants.O_WRONLY | constants.O_APPEND).catch((error) => {
@@ -304,10 +304,10 @@ export class Workspace {
    * What an archive of a directory holds.
    * @throws Refusal 400, 403, 404, 413
    */
-  async members(path: string, most: number): Promise<Member[]> {
+  async members(path: string, max: number): Promise<Member[]> {
     return this.#inFolder(path, (folder, isTop) => {
       if (isTop) throw new Refusal(400, 'The workspace itself cannot be downloaded');
-      return membersOf(folder, path, this.#budget(path, most));
+      return membersOf(folder, path, this.#budget(path, max));
     });
   }
 
@@ -323,7 +323,7 @@ export class Workspace {
    * Moves a file or folder to the trash, as in Jupyter Server. A link or an empty folder is deleted
    * at once.
    */
-  async remove(path: string, most: number): Promise<void> {
+  async remove(path: string, max: number): Promise<void> {
     if (partsOf(path).length === 0)
       throw new Refusal(400, 'The workspace itself cannot be deleted');
     // Gives 404 for hidden files, and for links that lead outside.
@@ -336,7 +336,7 @@ export class Workspace {
       if (await holdsAny(found, this.#view.hidden)) throw denied(path);
       if (found.isSymbolicLink()) await unlink(folder.at(name));
       else if (!(await succeeds(rmdir(folder.at(name))))) await this.#discard(place, partsOf(path));
-      await this.#expireIn(place.folder, most);
+      await this.#expireIn(place.folder, max);
       await succeeds(atCheckpoint(place, ({ folder, name }) => unlink(folder.at(name))));
     });
   }
@@ -369,11 +369,11 @@ export class Workspace {
 
   /** Visits what this user has deleted, also on other disks. Skips the entries of other users. */
   #forOwnDeleted(
-    most: number,
+    max: number,
     visit: (deleted: Named, entry: TrashEntry, forget: () => Promise<void>) => Promise<unknown>,
   ): Promise<void> {
     return this.#inFolder(this.#home, async (home) => {
-      const records = await deletionsIn(home, most);
+      const records = await deletionsIn(home, max);
       const holders = new Set([
         this.#home,
         ...Array.from(records.values(), ({ holder }) => holder),
@@ -388,7 +388,7 @@ export class Workspace {
           const known = { ...entry, path, ...(record && { from: record.from }) };
           await visit(deleted, known, () => forgetDeletion(home, time));
         };
-        await succeeds(this.#inFolder(holder, (folder) => forDeleted(folder, most, visitOwn)));
+        await succeeds(this.#inFolder(holder, (folder) => forDeleted(folder, max, visitOwn)));
       }
       for (const time of records.keys())
         if (time < Date.now() - KEPT_MS) await forgetDeletion(home, time);
@@ -396,28 +396,28 @@ export class Workspace {
   }
 
   /** Removes up to `most` expired entries from this user's trashes. True if more may be left. */
-  async expireTrash(most: number): Promise<boolean> {
-    const tops = this.#folders ?? ['', ...(await this.list('', most)).map(({ name }) => name)];
-    const budget = this.#budget('', most);
-    await this.#forOwnDeleted(most, async (deleted, { deletedAt }, forget) => {
+  async expireTrash(max: number): Promise<boolean> {
+    const tops = this.#folders ?? ['', ...(await this.list('', max)).map(({ name }) => name)];
+    const budget = this.#budget('', max);
+    await this.#forOwnDeleted(max, async (deleted, { deletedAt }, forget) => {
       if (Date.parse(deletedAt) < Date.now() - KEPT_MS)
         await deleteTree(deleted, budget).then(forget);
     });
     for (const top of tops)
-      await succeeds(this.#inFolder(top, (folder) => this.#expireIn(folder, most, budget)));
+      await succeeds(this.#inFolder(top, (folder) => this.#expireIn(folder, max, budget)));
     return budget.entries <= 0;
   }
 
-  #expireIn(folder: OpenFolder, most: number, budget = this.#budget('', most)): Promise<void> {
-    return forDeleted(folder, most, async (deleted, { deletedAt }) => {
+  #expireIn(folder: OpenFolder, max: number, budget = this.#budget('', max)): Promise<void> {
+    return forDeleted(folder, max, async (deleted, { deletedAt }) => {
       if (Date.parse(deletedAt) < Date.now() - KEPT_MS) await deleteTree(deleted, budget);
     });
   }
 
   /** Lists what this user has deleted, the latest first. */
-  async listTrash(most: number): Promise<TrashEntry[]> {
+  async listTrash(max: number): Promise<TrashEntry[]> {
     const all: TrashEntry[] = [];
-    await this.#forOwnDeleted(most, async (_, each) => all.push(each));
+    await this.#forOwnDeleted(max, async (_, each) => all.push(each));
     return all.sort((a, b) => b.deletedAt.localeCompare(a.deletedAt));
   }
 
@@ -426,9 +426,9 @@ export class Workspace {
    * directory if its folder is gone. Returns its new path.
    * @throws Refusal 403, 404
    */
-  async restore(path: string, most: number): Promise<string> {
+  async restore(path: string, max: number): Promise<string> {
     const moveBack = async (deleted: Named, { name, from }: TrashEntry): Promise<string> => {
-      const unusedIn = (folder: string) => this.unusedName(folder, name, '-Restored', most);
+      const unusedIn = (folder: string) => this.unusedName(folder, name, '-Restored', max);
       const to = await unusedIn(from ? posix.dirname(from) : this.#home).catch(() =>
         unusedIn(this.#home),
       );
@@ -439,7 +439,7 @@ export class Workspace {
       return to;
     };
     let restored: Promise<string> | undefined;
-    await this.#forOwnDeleted(most, async (deleted, entry, forget) => {
+    await this.#forOwnDeleted(max, async (deleted, entry, forget) => {
       if (entry.path !== path) return;
       restored = moveBack(deleted, entry);
       await restored.then(forget);
@@ -449,12 +449,12 @@ export class Workspace {
   }
 
   /** Removes up to `most` entries of what `listTrash` lists. True if more may be left. */
-  async emptyTrash(most: number): Promise<boolean> {
-    const budget = this.#budget('', most);
-    await this.#forOwnDeleted(most, (deleted, _, forget) =>
+  async emptyTrash(max: number): Promise<boolean> {
+    const budget = this.#budget('', max);
+    await this.#forOwnDeleted(max, (deleted, _, forget) =>
       deleteTree(deleted, budget).then(forget),
     );
-    return budget.entries < most;
+    return budget.entries < max;
   }
 
   /** Limits work on a tree to `entries`, and keeps it out of hidden folders. */
@@ -502,10 +502,10 @@ export class Workspace {
     folder: string,
     name: string,
     insert: string,
-    most: number,
+    max: number,
     reserved: readonly string[] = [],
   ): Promise<string> {
-    const taken = new Set(await this.#inFolder(folder, (held) => namesIn(held, folder, most)));
+    const taken = new Set(await this.#inFolder(folder, (held) => namesIn(held, folder, max)));
     const [, stem, extension] = /^(.*)(\.ipynb)$/s.exec(name) ?? /^(\.?[^.]*)(.*)$/s.exec(name)!;
     for (let number = 0; ; number++) {
       const next = number === 0 ? name : `${stem}${insert}${number}${extension}`;
@@ -576,9 +576,9 @@ async function moveCheckpoint(source: Named, target: Named): Promise<void> {
   );
 }
 
-async function removeAbandoned({ folder, name: own }: Named, most: number): Promise<void> {
+async function removeAbandoned({ folder, name: own }: Named, max: number): Promise<void> {
   await rm(folder.at(own), { force: true });
-  const names = await namesIn(folder, '', most).catch(() => []);
+  const names = await namesIn(folder, '', max).catch(() => []);
   for (const name of names.filter((each) => each.startsWith(UPLOAD))) {
     const found = await lstat(folder.at(name)).catch(() => undefined);
     if (found && found.mtimeMs < Date.now() - ABANDONED_MS) await succeeds(unlink(folder.at(name)));

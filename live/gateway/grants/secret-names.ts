@@ -21,16 +21,16 @@ export type SecretsKernel = Pick<LiveKernel, 'meta' | 'notices'>;
  */
 export class SecretNames {
   readonly #file: StateFile<z.infer<typeof SECRET_NAMES>>;
-  readonly #mostGone: number;
+  readonly #maxGone: number;
   readonly #told = new WeakMap<SecretsKernel, Set<string>>();
   #names: readonly Name[];
 
-  /** `mostGone`: how many former secrets are remembered for each user */
-  constructor(path: string, mostGone: number, log: Logger) {
+  /** `maxGone`: how many former secrets are remembered for each user */
+  constructor(path: string, maxGone: number, log: Logger) {
     this.#file = stateFile(path, SECRET_NAMES, (fields) =>
       log.error(fields, 'kernels cannot be told which secrets they lack'),
     );
-    this.#mostGone = mostGone;
+    this.#maxGone = maxGone;
     this.#names = this.#file.read()?.names ?? [];
   }
 
@@ -44,7 +44,7 @@ export class SecretNames {
       .map((each) => ({ ...each, goneAt: each.goneAt ?? Date.now() }))
       .sort((a, b) => b.goneAt - a.goneAt)
       .filter(
-        ({ user }) => counts.set(user, (counts.get(user) ?? 0) + 1).get(user)! <= this.#mostGone,
+        ({ user }) => counts.set(user, (counts.get(user) ?? 0) + 1).get(user)! <= this.#maxGone,
       );
     this.#write([...present.map(({ user, name }) => ({ user, name })), ...gone]);
   }

@@ -17,8 +17,8 @@ export function isLabel(gpuType: string): boolean {
 }
 
 /** The names and sizes of a host's first `most` GPUs; undefined unless they are real. */
-export function gpuListOf(hello: AgentHello, most = MAX_DEVICES): GpuList | undefined {
-  const gpus = (hello.gpuList ?? listOfOlderAgent(hello)).slice(0, most);
+export function gpuListOf(hello: AgentHello, max = MAX_DEVICES): GpuList | undefined {
+  const gpus = (hello.gpuList ?? listOfOlderAgent(hello)).slice(0, max);
   if (gpus.length === 0) return undefined;
   const gpuModels = gpus.map(({ model }) => model);
   const gpuSizesMb = gpus.map(({ memoryMb }) => memoryMb);

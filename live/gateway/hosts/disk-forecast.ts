@@ -1,7 +1,7 @@
 const SAMPLE_MS = 600_000;
 const WINDOW_MS = 86_400_000;
 /** A forecast needs samples of free disk space that span at least this long. */
-const LEAST_MS = 3_600_000;
+const MIN_MS = 3_600_000;
 const DAY_MS = 86_400_000;
 
 interface Sample {
@@ -28,7 +28,7 @@ export class DiskForecast {
   daysLeft(): number {
     const samples = this.#samples;
     const [first, last] = [samples[0], samples.at(-1)];
-    if (first === undefined || last === undefined || last.at - first.at < LEAST_MS)
+    if (first === undefined || last === undefined || last.at - first.at < MIN_MS)
       return Number.POSITIVE_INFINITY;
     const perMs = slopeOf(samples);
     return perMs >= 0 ? Number.POSITIVE_INFINITY : last.freeBytes / -perMs / DAY_MS;

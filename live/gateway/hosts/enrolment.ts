@@ -21,7 +21,7 @@ export interface EnrolmentOptions {
   keys: KeyPair;
   allowed: AllowList;
   /** largest number of hosts whose keys may be on the allow list */
-  most: number;
+  max: number;
   site: () => Record<string, unknown>;
   rentals?: Pick<Rentals, 'hasInvited' | 'claim'> | undefined;
   log: Logger;
@@ -82,7 +82,7 @@ export class Enrolment {
   }
 
   async #allow({ host, key, secret }: JoinRequest): Promise<void> {
-    const { keysFolder, allowed, most, log, rentals } = this.#options;
+    const { keysFolder, allowed, max, log, rentals } = this.#options;
     const isOneTime = rentals?.hasInvited(host, secret) === true;
     if (!isOneTime) this.#checkInvitation(secret);
     const known = allowed.names();
@@ -112,7 +112,7 @@ export class Enrolment {
         `${holder === host ? ANOTHER_ID : 'Leave --host out'}, or free the id: nbos hosts revoke ${holder}.`,
       );
     known.delete(SHARED_KEYS);
-    if (known.size >= most)
+    if (known.size >= max)
       throw new NbosError(
         'change-refused',
         `${known.size} hosts have keys already`,

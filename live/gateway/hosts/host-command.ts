@@ -26,7 +26,7 @@ const END_MS = 2_000;
  * but a `down` that hangs must be repeated.
  */
 const MAX_DOWN_MS = 600_000;
-const MOST_LINES = 200;
+const MAX_LINES = 200;
 const LINE_LENGTH = 500;
 /** Variables that the command inherits, besides NBOS_PROVISION_*. None is a NotebookOS secret. */
 const INHERITED = [
@@ -108,13 +108,13 @@ function allowed(outer: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
 }
 
 /**
- * Passes the first MOST_LINES lines of the program's output to `tell`. Keeps reading after that, so
+ * Passes the first MAX_LINES lines of the program's output to `tell`. Keeps reading after that, so
  * that the program's background children can still write.
  */
 function report(stream: Readable & { unref?: () => void }, tell: (line: string) => void): void {
   let lines = 0;
   createInterface({ input: stream }).on('line', (line) => {
-    if (++lines <= MOST_LINES) tell(line);
+    if (++lines <= MAX_LINES) tell(line);
   });
   stream.on('error', () => undefined);
   stream.unref?.();

@@ -17,7 +17,7 @@ export interface ProvisioningOptions extends Uses<'loop' | 'table' | 'log' | 'li
   /** undefined if the set of hosts is fixed: the gateway then just waits for hosts to connect */
   provisioner: ((hosts: KnownHosts) => Provisioner) | undefined;
   /** largest number of hosts that the system may have at once */
-  most: number;
+  max: number;
   /** resolves when it is known which hosts have kernels */
   recovered: () => Promise<void>;
   isRecovered: () => boolean;
@@ -144,13 +144,13 @@ export class Provisioning {
 
   /** Ids of hosts that could be started: known ones first, then h1, h2, … up to `most`. */
   #silent(): string[] {
-    const { hosts, drains, most } = this.#options;
+    const { hosts, drains, max } = this.#options;
     const known = hosts.all().flatMap(({ id, isRevoked }) => (isRevoked ? [] : id));
     // The id of a revoked own server is not rented, so it must not use up one of the `most` ids.
     const revoked = hosts.all().filter((host) => host.isRevoked && this.isOwn(host));
-    const numbered = Array.from({ length: most + revoked.length }, (_, at) => `h${at + 1}`);
+    const numbered = Array.from({ length: max + revoked.length }, (_, at) => `h${at + 1}`);
     const others = numbered.filter((id) => !revoked.some((host) => host.id === id));
-    const ids = [...new Set([...known, ...others])].slice(0, Math.max(most, known.length));
+    const ids = [...new Set([...known, ...others])].slice(0, Math.max(max, known.length));
     return ids.filter(
       (id) => !hosts.isHeard(id) && !hosts.isUp(id) && !this.#leaving.has(id) && !drains.has(id),
     );

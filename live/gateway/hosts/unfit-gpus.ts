@@ -6,7 +6,7 @@ import type { LiveHost } from './hosts.ts';
 
 type Parts = Uses<'loop' | 'table' | 'log'>;
 
-const MOST_NAMED = 3;
+const MAX_NAMED = 3;
 
 /**
  * Excludes in the scheduler the GPUs that agents report as unusable, and restores those that
@@ -68,9 +68,9 @@ export function unfitNotices(hosts: readonly LiveHost[]): string[] {
   const all = hosts.flatMap(({ id, unfit }) =>
     outOfUse([...unfit.values()], ` of ${id}`).map((text) => `${text}.`),
   );
-  if (all.length <= MOST_NAMED) return all;
+  if (all.length <= MAX_NAMED) return all;
   const count = hosts.reduce((sum, { unfit }) => sum + unfit.size, 0);
-  return [...all.slice(0, MOST_NAMED), `In all, ${count} GPUs are out of use.`];
+  return [...all.slice(0, MAX_NAMED), `In all, ${count} GPUs are out of use.`];
 }
 
 /** One clause for each reason, because a broken driver gives all GPUs the same. */

@@ -5,7 +5,7 @@ import type { HttpLimits } from './limits.ts';
  * Most client addresses whose wrong tokens are counted. Beyond that, the least recently seen
  * address is forgotten.
  */
-const MOST_ADDRESSES = 10_000;
+const MAX_ADDRESSES = 10_000;
 /** Secrets are truncated to this length: longer tokens cannot be guessed anyway. */
 const SECRET_CHARS = 64;
 
@@ -37,7 +37,7 @@ export class Guesses {
     if (wrong.secrets.size <= guesses) wrong.secrets.add(secret.slice(0, SECRET_CHARS));
     this.#wrong.delete(key);
     this.#wrong.set(key, wrong);
-    if (this.#wrong.size <= MOST_ADDRESSES) return;
+    if (this.#wrong.size <= MAX_ADDRESSES) return;
     const [oldest] = this.#wrong.keys();
     this.#wrong.delete(oldest!);
   }

@@ -1,10 +1,10 @@
 /** Limits the bytes of each user's requests and WebSocket messages that are still arriving. */
 export class Receiving {
-  readonly #mostBytes: number;
+  readonly #maxBytes: number;
   readonly #byUser = new Map<string, number>();
 
-  constructor(mostBytes: number) {
-    this.#mostBytes = mostBytes;
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
   }
 
   /** Creates a counter that charges one request's or connection's bytes to the user's limit. */
@@ -20,7 +20,7 @@ export class Receiving {
     };
     const add = (bytes: number): boolean => {
       // A user's small requests get through while the large ones use up the limit.
-      if (count(bytes) <= this.#mostBytes || own <= ALWAYS_BYTES) return true;
+      if (count(bytes) <= this.#maxBytes || own <= ALWAYS_BYTES) return true;
       // Release the refused bytes now, not when this connection closes. Otherwise the user stays
       // over the limit meanwhile, and the gateway drops the user's other connections too.
       count(-own);

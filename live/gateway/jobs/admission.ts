@@ -18,7 +18,7 @@ export function isSwitchedOff(limits: GatewayLimits, job: JobRecord): boolean {
 }
 
 /** The most unfinished jobs of a user, and the most finished ones that are kept. */
-export function mostJobs({ jobsPerUser }: GatewayLimits): number {
+export function maxJobs({ jobsPerUser }: GatewayLimits): number {
   return jobsPerUser || GATEWAY_LIMITS.jobsPerUser;
 }
 
@@ -65,7 +65,7 @@ export function refuseUnfit(
   const open = unfinished.filter((each) => rulesOf(each).group === group).length;
   if (group === 'terminals' && open >= MAX_TERMINALS)
     throw new NbosError('quota', `${user} has ${open} terminals: close one first`);
-  if (group === 'jobs' && open >= mostJobs(limits))
+  if (group === 'jobs' && open >= maxJobs(limits))
     throw new NbosError(
       'quota',
       `${user} has ${open} unfinished jobs, and may have no more (jobsPerUser)`,
@@ -88,11 +88,11 @@ export function refuseUnfit(
 }
 
 function refuseTooLarge({ allowance, hosts }: ControlPlane, job: JobRecord): void {
-  const most = allowance.mostOnOneHost();
-  if (job.gpus > most)
+  const max = allowance.maxOnOneHost();
+  if (job.gpus > max)
     throw new NbosError(
       'request-invalid',
-      `${gpusText(job.gpus)} cannot be provided: no host has more than ${most}`,
+      `${gpusText(job.gpus)} cannot be provided: no host has more than ${max}`,
       'Ask for fewer with --gpus.',
     );
   const why = allowance.whyNoType(job.gpuType ?? '', job.gpus * 1000);

@@ -40,15 +40,15 @@ type Line = JobOutput & Progress;
  */
 export class JobLog {
   readonly #folder: string;
-  readonly #mostBytes: () => number;
+  readonly #maxBytes: () => number;
   readonly #starts: number[];
   #end = 0;
   /** A crash or a full disk may have left half a line, so the next line begins a new file. */
   #mayBeTorn = true;
 
-  constructor(folder: string, mostBytes: () => number) {
+  constructor(folder: string, maxBytes: () => number) {
     this.#folder = folder;
-    this.#mostBytes = mostBytes;
+    this.#maxBytes = maxBytes;
     const names = existsSync(folder) ? readdirSync(folder) : [];
     this.#starts = names
       .map(Number)
@@ -80,7 +80,7 @@ export class JobLog {
     const data = Buffer.from(bytes.subarray(0, OUTPUT_BYTES)).toString('base64');
     const line = `${JSON.stringify({ v: FORMAT, ...progress, stream, data })}\n`;
     const starts = this.#starts;
-    const isNew = this.#mayBeTorn || this.#end - starts.at(-1)! >= this.#mostBytes() / SEGMENTS;
+    const isNew = this.#mayBeTorn || this.#end - starts.at(-1)! >= this.#maxBytes() / SEGMENTS;
     this.#mayBeTorn = true;
     if (isNew) mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
     const start = isNew ? this.#end : starts.at(-1)!;
@@ -88,7 +88,7 @@ export class JobLog {
     this.#mayBeTorn = false;
     if (start !== starts.at(-1)) starts.push(start);
     this.#end += line.length;
-    while (starts.length > 1 && this.bytes > this.#mostBytes()) this.dropOldest();
+    while (starts.length > 1 && this.bytes > this.#maxBytes()) this.dropOldest();
   }
 
   /** Deletes the log's oldest file. An empty file takes the last one's place, to keep the position. */

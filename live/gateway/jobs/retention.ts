@@ -1,6 +1,6 @@
 import { statfsSync } from 'node:fs';
 import type { GatewayLimits } from '../limits.ts';
-import { mostJobs } from './admission.ts';
+import { maxJobs } from './admission.ts';
 import type { Job } from './job.ts';
 import { rulesOf } from './roles.ts';
 
@@ -20,7 +20,7 @@ function oldestFirst(jobs: readonly Job[]): Job[] {
 export function expired(all: readonly Job[], limits: GatewayLimits): Job[] {
   const kept = new Map<string, { jobs: number; bytes: number }>();
   const newestFirst = oldestFirst(all.filter(({ isOver }) => isOver)).reverse();
-  const most = { jobs: mostJobs(limits), terminals: limits.keptTerminals, tools: 0 };
+  const max = { jobs: maxJobs(limits), terminals: limits.keptTerminals, tools: 0 };
   return newestFirst.filter(({ record, output }) => {
     const { group, unseenMs } = rulesOf(record);
     const key = `${group} ${record.user.id}`;
@@ -28,8 +28,8 @@ export function expired(all: readonly Job[], limits: GatewayLimits): Job[] {
     kept.set(key, { jobs: jobs + 1, bytes: bytes + output.bytes });
     const ageMs = Date.now() - record.end!.at;
     if (ageMs > limits.jobDays * DAY_MS || bytes >= limits.userJobLogsMb * 1e6) return true;
-    if (most[group] > 0) return jobs >= most[group];
-    return jobs >= most.jobs || ageMs > Math.max(LAST_OUTPUT_MS, record.closedFor ? unseenMs : 0);
+    if (max[group] > 0) return jobs >= max[group];
+    return jobs >= max.jobs || ageMs > Math.max(LAST_OUTPUT_MS, record.closedFor ? unseenMs : 0);
   });
 }
 
@@ -46,12 +46,12 @@ export function diskBytesOf(folder: string): number {
 export function trimLogs(all: readonly Job[], limits: GatewayLimits, diskBytes: number): void {
   const bytesOf = (jobs: readonly Job[]): number =>
     jobs.reduce((sum, { output }) => sum + output.bytes, 0);
-  const most = Math.min(SITE_USERS * limits.userJobLogsMb * 1e6, DISK_SHARE * diskBytes);
-  if (bytesOf(all) <= most) return;
+  const max = Math.min(SITE_USERS * limits.userJobLogsMb * 1e6, DISK_SHARE * diskBytes);
+  if (bytesOf(all) <= max) return;
   const users = Array.from(new Set(all.map(({ record }) => record.user.id)), (user) =>
     oldestFirst(all.filter(({ record }) => record.user.id === user)),
   );
-  while (bytesOf(all) > most) {
+  while (bytesOf(all) > max) {
     const [largest] = users.sort((a, b) => bytesOf(b) - bytesOf(a));
     largest!.find(({ output }) => output.bytes > 0)!.output.dropOldest();
   }

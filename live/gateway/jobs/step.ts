@@ -15,7 +15,7 @@ import {
 import { CLOSINGS } from './wording.ts';
 
 const FIRST_BACKOFF_MS = 500;
-const MOST_BACKOFF_MS = 30_000;
+const MAX_BACKOFF_MS = 30_000;
 export const REASON_CHARS = 1_000;
 
 /** What a step needs from outside. */
@@ -281,7 +281,7 @@ function requeue(context: Context, wait: Wait, isAtOnce = !context.job.record.is
   if (record.isSent) effects.push({ kind: 'store' });
   const kernel = newKernelId(record.id);
   Object.assign(record, { kernel, isSent: false, startedAt: undefined, host: '' });
-  const notBefore = now + backoffMs(FIRST_BACKOFF_MS, failed, MOST_BACKOFF_MS);
+  const notBefore = now + backoffMs(FIRST_BACKOFF_MS, failed, MAX_BACKOFF_MS);
   job.phase = { is: 'queued', notBefore };
   job.place = undefined;
   waitFor(context, wait);

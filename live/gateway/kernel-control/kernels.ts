@@ -80,7 +80,7 @@ export interface KernelsOptions
  * interrupt is delayed this long, and dropped if the client has left by then.
  */
 const SHUTDOWN_FOLLOWS_MS = 1_500;
-const MOST_INHERITANCES = 1_000;
+const MAX_INHERITANCES = 1_000;
 /** How long a kernel is reserved for the client that requested it to connect. */
 const CLAIM_MS = 60_000;
 /** How long a shutdown or reopening waits to be committed to the kernel's Raft log. */
@@ -472,7 +472,7 @@ export class Kernels implements KernelService {
       ...(wholeGpus && { wholeGpus }),
       ...(keepsRunning && { keepsRunning }),
     });
-    if (all.size > MOST_INHERITANCES) all.delete(all.keys().next().value!);
+    if (all.size > MAX_INHERITANCES) all.delete(all.keys().next().value!);
   }
 
   async leave(id: string, how: Departure, user: User): Promise<void> {

@@ -225,7 +225,7 @@ export class NotebookRequests {
     const host = execution && state.hosts[execution.host];
     const shared = host &&
       processIn(host, execution.container)?.claim && { isShared: true as const };
-    const most = allowance.most(kernel);
+    const most = allowance.max(kernel);
     const types = allowance.gpuChoices();
     const choice = (types.length > 0 || meta.cellGpuType) && {
       type: meta.cellGpuType ?? '',

@@ -33,7 +33,7 @@ export interface RecoveryOptions
 }
 
 /** Most agent notices buffered for a kernel that this gateway has not taken over yet. */
-const MOST_KEPT = 10_000;
+const MAX_KEPT = 10_000;
 const TRACK_HOMES_MS = 1_000;
 
 interface Kept {
@@ -94,7 +94,7 @@ export class Recovery {
     if (this.#done && !this.#awaited.has(kernel)) return;
     const kept = this.#kept.get(kernel) ?? [];
     this.#kept.set(kernel, kept);
-    if (kept.length < MOST_KEPT) kept.push({ host, notice });
+    if (kept.length < MAX_KEPT) kept.push({ host, notice });
   }
 
   /** Handles a host's report. After recovery, ignores a host until the scheduler uses it. */

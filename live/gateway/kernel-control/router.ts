@@ -35,7 +35,7 @@ export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits'
   onShutdown: (kernel: LiveKernel, restart: boolean, user: User) => Promise<void>;
 }
 
-const ASKED_MOST = 4096;
+const MAX_ASKED = 4096;
 /**
  * A kernel_info_reply above this size is forwarded without the flag that marks NotebookOS kernels.
  */
@@ -158,11 +158,11 @@ export class Router {
   ): void {
     // Limit the header's size, because its msg_id stays in memory until the reply arrives, and comm
     // messages never get a reply.
-    const most = this.#options.limits.cellHeaderBytes;
-    if (message.header.length > most)
-      throw new NbosError('message-invalid', `a message whose header has more than ${most} bytes`);
+    const max = this.#options.limits.cellHeaderBytes;
+    if (message.header.length > max)
+      throw new NbosError('message-invalid', `a message whose header has more than ${max} bytes`);
     kernel.own.routing.asked.set(id, { link, channel });
-    if (kernel.routing.asked.size > ASKED_MOST)
+    if (kernel.routing.asked.size > MAX_ASKED)
       kernel.own.routing.asked.delete(kernel.routing.asked.keys().next().value!);
     this.#forward(kernel, link, via, message);
   }

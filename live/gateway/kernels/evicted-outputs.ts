@@ -24,12 +24,12 @@ export class EvictedOutputs {
 
   /**
    * Merges a message into the cell's stored outputs. Drops the message instead if the outputs of
-   * all cells would then exceed `mostBytes`.
+   * all cells would then exceed `maxBytes`.
    */
-  add(cell: number, message: JupyterMessage, mostBytes: number): void {
+  add(cell: number, message: JupyterMessage, maxBytes: number): void {
     const known = this.#cells.get(cell) ?? { folded: new FoldedOutputs(), hasGap: false, bytes: 0 };
     this.#cells.set(cell, known);
-    if (known.hasGap || this.#bytes + sizeOf(message) > mostBytes) {
+    if (known.hasGap || this.#bytes + sizeOf(message) > maxBytes) {
       known.hasGap = true;
       return;
     }

@@ -33,8 +33,8 @@ export interface Hints {
 const MAY_HAVE_HINTS = /nbos|nbso|nobs|notebookos|%(gpu|undo|states|keep)/i;
 /** Longer lines are not hints, which bounds the work of the patterns below. */
 const LONGEST_LINE = 300;
-const MOST_NOTES = 3;
-const MOST_GPUS = 1024;
+const MAX_NOTES = 3;
+const MAX_GPUS = 1024;
 
 const COMMENT = /^#\s*nbos:(.*)$/;
 const NEARLY_COMMENT =
@@ -116,11 +116,11 @@ function wordsOf(text: string): string[] {
 function gpusOf(word: string): number | undefined {
   const [, whole, parts = '1'] = NUMBER.exec(word) ?? [];
   const gpus = Number(whole) / Number(parts);
-  return gpus <= MOST_GPUS ? gpus : undefined;
+  return gpus <= MAX_GPUS ? gpus : undefined;
 }
 
 function note(hints: Hints, text: string): void {
-  if (hints.notes.length < MOST_NOTES) hints.notes.push(text);
+  if (hints.notes.length < MAX_NOTES) hints.notes.push(text);
 }
 
 /** Rounds a GPU count above 1 up, with a warning: only a single GPU can be shared. */

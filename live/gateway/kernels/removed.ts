@@ -6,7 +6,7 @@ import { parseStored } from '../../files/format-version.ts';
 import type { KernelTable } from './table.ts';
 
 /** Most ids of deleted kernels that are loaded from the file `removed-kernels` at startup. */
-const MOST_KEPT = 10_000;
+const MAX_KEPT = 10_000;
 const FORMAT = 1;
 /** The file's first line. A file without it has version 1. */
 const HEAD = JSON.stringify({ v: FORMAT });
@@ -32,10 +32,10 @@ export function rememberRemoved(
     if (code !== 'ENOENT') log.warn({ err: error, path }, 'removed kernels are not known');
   }
   parseStored(path, lines[0] ?? '', FORMAT);
-  const ids = lines.filter((line) => UUID.test(line)).slice(-MOST_KEPT);
+  const ids = lines.filter((line) => UUID.test(line)).slice(-MAX_KEPT);
   for (const id of ids) table.markRemoved(id);
   try {
-    if (lines.length > 2 * MOST_KEPT) writeWholeFile(path, `${[HEAD, ...ids].join('\n')}\n`);
+    if (lines.length > 2 * MAX_KEPT) writeWholeFile(path, `${[HEAD, ...ids].join('\n')}\n`);
   } catch (error) {
     log.warn({ err: error, path }, 'the list of removed kernels was not shortened');
   }

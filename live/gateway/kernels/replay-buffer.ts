@@ -123,9 +123,9 @@ export class ReplayBuffer {
    * Records that a cell has finished, and evicts messages older than the latest `most` finished
    * cells. Cells are counted, because their numbers jump when the gateway changes.
    */
-  decided(cell: number, most = MAX_CELLS): void {
+  decided(cell: number, max = MAX_CELLS): void {
     this.#kept.push(cell);
-    if (this.#kept.length <= most) return;
+    if (this.#kept.length <= max) return;
     this.#kept.shift();
     const from = Math.min(...this.#kept);
     this.#evicted.forgetBefore(from);

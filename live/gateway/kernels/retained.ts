@@ -77,9 +77,9 @@ export function formerKernels(table: KernelTable, { meta }: LiveKernel): LiveKer
  * The user's oldest shut-down but retained kernels that must be deleted so that a new kernel fits
  * into the quota of `most` kernels. A quota of 0 means no limit.
  */
-export function retainedBeyond(table: KernelTable, user: string, most: number): LiveKernel[] {
+export function retainedBeyond(table: KernelTable, user: string, max: number): LiveKernel[] {
   const own = [...table].filter(({ meta }) => meta.userId === user);
   const retained = own.filter(({ isRetained }) => isRetained);
   retained.sort((a, b) => a.meta.removedAt! - b.meta.removedAt!);
-  return most === 0 ? [] : retained.slice(0, Math.max(0, own.length + 1 - most));
+  return max === 0 ? [] : retained.slice(0, Math.max(0, own.length + 1 - max));
 }

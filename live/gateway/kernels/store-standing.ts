@@ -29,7 +29,7 @@ export function storeMetrics(table: KernelTable): [string, string, () => number]
     [
       'nbos_store_lag_seconds',
       'Longest time for which the stored copy of a kernel has been out of date',
-      () => unsaved().reduce((most, { behindMs }) => Math.max(most, behindMs), 0) / 1_000,
+      () => unsaved().reduce((max, { behindMs }) => Math.max(max, behindMs), 0) / 1_000,
     ],
   ];
 }

@@ -8,7 +8,7 @@ import { parseStored } from '../../files/format-version.ts';
 import { writeWhole } from '../../files/write-whole.ts';
 
 const FORMAT = 1;
-const MOST_BYTES = 2_000_000;
+const MAX_BYTES = 2_000_000;
 
 export const WORKSPACE = z.object({
   data: z.record(z.string(), z.unknown()),
@@ -58,10 +58,10 @@ export class PreferenceFiles {
       edit(own);
       const [settings, workspaces] = [[...own.settings], [...own.workspaces]];
       const text = JSON.stringify({ v: FORMAT, user, settings, workspaces });
-      if (Buffer.byteLength(text) > MOST_BYTES)
+      if (Buffer.byteLength(text) > MAX_BYTES)
         throw new NbosError(
           'quota',
-          `your settings and workspaces would take more than ${MOST_BYTES / 1e6} MB`,
+          `your settings and workspaces would take more than ${MAX_BYTES / 1e6} MB`,
           'Delete workspaces that you no longer use.',
         );
       await mkdir(this.#folder, { recursive: true, mode: 0o700 });

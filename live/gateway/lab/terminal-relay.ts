@@ -6,7 +6,7 @@ import { SIZE } from '../jobs/record.ts';
 
 /** How much of the job's log a page gets when it connects. */
 const REPLAY_BYTES = 262_144;
-const MOST_TYPED_BYTES = 2 ** 20;
+const MAX_TYPED_BYTES = 2 ** 20;
 const CHECK_MS = 5_000;
 
 const MESSAGE = z.union([
@@ -111,7 +111,7 @@ export class TerminalRelay {
   }
 
   #throttle(): void {
-    if (this.#input.typed.length > MOST_TYPED_BYTES) this.#ws.pause();
+    if (this.#input.typed.length > MAX_TYPED_BYTES) this.#ws.pause();
     else this.#ws.resume();
   }
 

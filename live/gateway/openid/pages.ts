@@ -74,7 +74,7 @@ export function signOutPage(context: ApiContext, why = ''): Response | Promise<R
 /** The page on which a logged-in user creates tokens and signs out. */
 export function accountPage(
   context: ApiContext,
-  { url, mostDays }: { url: string; mostDays: number },
+  { url, maxDays }: { url: string; maxDays: number },
   { trouble = '' }: { trouble?: string } = {},
 ): Response | Promise<Response> {
   const content = html`<p>You are signed in as ${context.get('user').id}.</p>
@@ -87,7 +87,7 @@ export function accountPage(
       <p>
         <label>
           It ends after
-          <input name="days" type="number" value="${Math.min(30, mostDays)}" min="1" max="${mostDays}" />
+          <input name="days" type="number" value="${Math.min(30, maxDays)}" min="1" max="${maxDays}" />
           days
         </label>
       </p>

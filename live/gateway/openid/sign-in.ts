@@ -131,7 +131,7 @@ export class SignIn {
   }
 
   get #account() {
-    return { url: this.#parts.settings.url, mostDays: this.#parts.limits.tokenDays };
+    return { url: this.#parts.settings.url, maxDays: this.#parts.limits.tokenDays };
   }
 
   async #makeToken(context: ApiContext): Promise<Response> {

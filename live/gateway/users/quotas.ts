@@ -22,9 +22,9 @@ const WEEK_DAYS = 7;
 const GPU_MS_PER_HOUR = 3_600_000 * 1000;
 const BYTES_PER_MB = 1e6;
 
-const MOST = z.number().min(0).optional();
+const MAX = z.number().min(0).optional();
 const OWN = z.object({
-  ...perQuota(() => MOST),
+  ...perQuota(() => MAX),
   weight: z.number().positive().optional(),
   priority: z.number().optional(),
 });
@@ -198,12 +198,12 @@ export class Quotas {
       memoryMb: Math.max(0, ...loads.map(({ memoryMb }) => memoryMb)),
       cpus: Math.max(0, ...loads.map(({ cpus }) => cpus)),
     };
-    const quotas = perQuota((kind) => ({ used: used[kind], most: this.#most(name, kind) }));
+    const quotas = perQuota((kind) => ({ used: used[kind], most: this.#max(name, kind) }));
     return { name, ...quotas, ...this.#shareOf(name) };
   }
 
   hostLimitsOf(name: string): UserLimits {
-    return { memoryMb: this.#most(name, 'memoryMb'), cpus: this.#most(name, 'cpus') };
+    return { memoryMb: this.#max(name, 'memoryMb'), cpus: this.#max(name, 'cpus') };
   }
 
   /**
@@ -224,7 +224,7 @@ export class Quotas {
     for (const [, entry] of planTrims([[id, report.unnamedBytes]], excess)) propose(id, entry);
   }
 
-  #most(name: string, kind: QuotaKind): number {
+  #max(name: string, kind: QuotaKind): number {
     return this.#own.get(name)?.[kind] ?? this.#options.limits[QUOTAS[kind].option];
   }
 
@@ -261,7 +261,7 @@ export class Quotas {
     for (const { session, meta } of table) {
       if (name !== undefined && meta.userId !== name) continue;
       const allocated = loop.core.state.sessions[session];
-      const gpuMillis = Math.ceil(1000 * this.#most(meta.userId, 'gpus'));
+      const gpuMillis = Math.ceil(1000 * this.#max(meta.userId, 'gpus'));
       if (allocated === undefined || gpuMillis === (allocated.quota?.gpuMillis ?? 0)) continue;
       const user = table.numberOfUser(meta.userId);
       loop.post({ kind: 'session-limited', session, user, gpuMillis });
@@ -289,9 +289,9 @@ export class Quotas {
   set(name: string, change: QuotaChange): UserUsage {
     const own = { ...this.#own.get(name) };
     for (const kind of Object.keys(change) as (keyof QuotaChange)[]) {
-      const most = change[kind] ?? null;
-      if (most === null) delete own[kind];
-      else own[kind] = most;
+      const max = change[kind] ?? null;
+      if (max === null) delete own[kind];
+      else own[kind] = max;
     }
     this.#own.set(name, own);
     this.tellShare(name, true);

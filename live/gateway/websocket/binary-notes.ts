@@ -2,7 +2,7 @@ import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 
 /** Limit on the widgets remembered, and on the cells remembered as already warned. */
-const MOST_KEPT = 10_000;
+const MAX_KEPT = 10_000;
 
 export const BINARY_LEFT_OUT =
   '[NotebookOS] Binary data of a widget or figure was left out, so that it stays blank or fails: ' +
@@ -36,7 +36,7 @@ export class BinaryNotes {
     const id = cell === undefined ? '' : (readField(cell, 'msg_id') ?? '');
     if (this.#told.has(id)) return undefined;
     this.#told.add(id);
-    if (this.#told.size > MOST_KEPT) this.#told.delete(this.#told.values().next().value!);
+    if (this.#told.size > MAX_KEPT) this.#told.delete(this.#told.values().next().value!);
     // After a page reload no cell is known, and the client will not show the note.
     return cell ?? parent;
   }
@@ -48,5 +48,5 @@ export class BinaryNotes {
  */
 function keep(cells: Map<string, Uint8Array>, widget: string, cell: Uint8Array): void {
   cells.set(widget, cell);
-  if (cells.size > MOST_KEPT) cells.delete(cells.keys().next().value!);
+  if (cells.size > MAX_KEPT) cells.delete(cells.keys().next().value!);
 }

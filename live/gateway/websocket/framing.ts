@@ -38,37 +38,37 @@ const LEGACY: Framing = {
 
 /**
  * Chooses a client's framing. A Jupyter server in gateway mode is a Tornado client without a
- * subprotocol: a binary frame hangs it, and a frame above `mostBytes` makes it disconnect. Its
+ * subprotocol: a binary frame hangs it, and a frame above `maxBytes` makes it disconnect. Its
  * Python kernel client (nbclient over a gateway) sends no user agent, and exits on a binary frame.
  */
-export function framingFor(subprotocol: boolean, userAgent: string, mostBytes: number): Framing {
+export function framingFor(subprotocol: boolean, userAgent: string, maxBytes: number): Framing {
   const tornado = /\btornado\b/i.test(userAgent);
-  if (subprotocol) return tornado ? bounded(V1, mostBytes) : V1;
-  if (tornado) return textOnly(mostBytes);
+  if (subprotocol) return tornado ? bounded(V1, maxBytes) : V1;
+  if (tornado) return textOnly(maxBytes);
   return userAgent === '' ? textOnly(Number.POSITIVE_INFINITY) : LEGACY;
 }
 
-/** Replaces messages larger than `mostBytes` with a note or an error. */
-function bounded(framing: Framing, mostBytes: number): Framing {
+/** Replaces messages larger than `maxBytes` with a note or an error. */
+function bounded(framing: Framing, maxBytes: number): Framing {
   return {
     ...framing,
     encode(channel, message) {
       const frames = framing.encode(channel, message);
       const bytes = frames[0]!.data.length;
-      if (bytes <= mostBytes) return frames;
-      return framing.encode(channel, tooLarge(channel, message, bytes, mostBytes));
+      if (bytes <= maxBytes) return frames;
+      return framing.encode(channel, tooLarge(channel, message, bytes, maxBytes));
     },
   };
 }
 
-function textOnly(mostBytes: number): Framing {
+function textOnly(maxBytes: number): Framing {
   const notes = new BinaryNotes();
   const text: Framing = {
     name: 'text',
     encode: (channel, message) => [{ data: legacyJson(channel, message), binary: false }],
     decode: decodeLegacy,
   };
-  const { encode } = bounded(text, mostBytes);
+  const { encode } = bounded(text, maxBytes);
   return {
     ...text,
     encode(channel, message) {
@@ -85,13 +85,13 @@ function tooLarge(
   channel: Channel,
   message: JupyterMessage,
   bytes: number,
-  mostBytes: number,
+  maxBytes: number,
 ): JupyterMessage {
   const mib = (value: number): string => (value / 2 ** 20).toFixed(1);
   const { msg_type } = headerOf(message);
   const why =
     `A ${msg_type} message of ${mib(bytes)} MiB was left out: this client takes ` +
-    `${mib(mostBytes)} MiB at most.`;
+    `${mib(maxBytes)} MiB at most.`;
   if (channel === 'iopub')
     return note(
       message,

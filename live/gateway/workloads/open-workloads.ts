@@ -27,7 +27,7 @@ export function openWorkloads(
   const program = new Program(workloads.program);
   const cluster = () => ({
     hosts: config.fixed ? Math.max(1, controlPlane.hosts.all().length) : config.hosts,
-    gpusPerHost: controlPlane.allowance.mostOnOneHost(),
+    gpusPerHost: controlPlane.allowance.maxOnOneHost(),
   });
   const own = join(data, 'gateway', 'traces');
   return new Workloads({

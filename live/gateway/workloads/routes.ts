@@ -140,11 +140,11 @@ function traceRoutes(
       admin: true,
       handle: async (context) => {
         const { headers, body } = context.req.raw;
-        const most = traces.mostBytes;
+        const max = traces.maxBytes;
         // Reject by Content-Length, before reading the body.
-        if (Number(headers.get('content-length') ?? 0) > most) throw refused(most);
+        if (Number(headers.get('content-length') ?? 0) > max) throw refused(max);
         const check = await traces.upload(named(context), body).catch((error) => {
-          throw error instanceof TooLarge ? refused(most) : error;
+          throw error instanceof TooLarge ? refused(max) : error;
         });
         return context.json(check, check.usable ? 201 : 422);
       },
@@ -161,8 +161,8 @@ function traceRoutes(
   ];
 }
 
-function refused(most: number): Refusal {
-  const size = `${Math.round(most / 1024 / 1024)} MiB`;
+function refused(max: number): Refusal {
+  const size = `${Math.round(max / 1024 / 1024)} MiB`;
   const hint = 'Put it into a folder that the gateway is given with --traces, or raise traceBytes.';
   return new Refusal(413, `A trace that is uploaded may have ${size}`, {
     ...{ reason: hint, extra: { code: 'request-invalid', hint } },

@@ -38,7 +38,7 @@ export class Traces {
     this.#options = options;
   }
 
-  get mostBytes(): number {
+  get maxBytes(): number {
     return this.#options.limits.traceBytes;
   }
 

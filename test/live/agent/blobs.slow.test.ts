@@ -218,17 +218,17 @@ test('rewriting all state in each of many cells leaves little behind', async () 
   await first.blobs.remove(KERNEL);
   await second.blobs.remove(KERNEL);
   await second.blobs.prepare(KERNEL);
-  let most = 0;
+  let max = 0;
   for (let cell = 0; cell < 30; cell++) {
     const blob = await spooled(first, Buffer.concat([bytes(32), Buffer.alloc(2 * MIB)]));
     await first.blobs.replicate(KERNEL, [blob], ['h1', 'h2'], 2);
     for (const host of [first, second]) {
       await host.blobs.collect(KERNEL, new Set([blob.hash]));
-      most = Math.max(most, (await filesAt(host)).length);
+      max = Math.max(max, (await filesAt(host)).length);
       assert.ok(await has(host, blob));
     }
   }
-  assert.ok(most <= 3, `${most} blobs at once`);
+  assert.ok(max <= 3, `${max} blobs at once`);
 });
 
 test('a blob on its way into the log outlives collections that do not know it', async () => {

@@ -171,7 +171,7 @@ export function stepsOf(seed: number): Step[] {
 /** A small machine, and the steps of `stepsOf` mixed with large values and a neighbour's actions. */
 export function tightDayOf(seed: number) {
   const random = seedrandom.alea(`tight ${seed}`);
-  const between = (least: number, most: number) => least + Math.floor(random() * (most - least));
+  const between = (min: number, max: number) => min + Math.floor(random() * (max - min));
   const diskMb = between(60, 160);
   const memoryMb = between(900, 1_400);
   const tableMb = between(10, 150);

@@ -30,7 +30,7 @@ interface Manner {
 
 const BOTH = ['client_secret_post', 'client_secret_basic'];
 const TENANT = 'aaaabbbb-0000-cccc-1111-dddd2222eeee';
-const MOST_GROUPS = 200;
+const MAX_GROUPS = 200;
 
 const MANNERS = {
   /** Tells everything at its userinfo endpoint only. */
@@ -51,7 +51,7 @@ const MANNERS = {
     ...{ path: `/${TENANT}/v2.0`, methods: BOTH, decodesBasic: true },
     idToken: ({ email_verified: _, groups, ...rest }) => ({
       ...{ ...rest, tid: TENANT },
-      ...(Array.isArray(groups) && groups.length > MOST_GROUPS
+      ...(Array.isArray(groups) && groups.length > MAX_GROUPS
         ? { _claim_names: { groups: 'src1' } }
         : { groups }),
     }),

@@ -58,10 +58,10 @@ test('a gateway whose scheduler has failed starts again at the same addresses', 
 test('limits change while it serves, and stay when it starts again', async () => {
   const options = { ...optionsOf(0, () => undefined), limits: { kernelsPerUser: 5 } };
   const kept = await KeptGateway.start(options);
-  const most = (): number => kept.admin.usageOf('ann').kernels.most;
-  assert.is(most(), 5);
+  const max = (): number => kept.admin.usageOf('ann').kernels.most;
+  assert.is(max(), 5);
   kept.change({ limits: { kernelsPerUser: 7 } });
-  assert.is(most(), 7);
+  assert.is(max(), 7);
   await kept.close(false);
 });
 

@@ -7,7 +7,7 @@ import { ReplayBuffer } from '../../../live/gateway/kernels/replay-buffer.ts';
 import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 
-const MOST_BYTES = 2_000_000;
+const MAX_BYTES = 2_000_000;
 
 function say(buffer: ReplayBuffer, budget: ReplayBudget, text: string): void {
   const message = messageOf({ header: newHeader('stream', 's'), content: { text } });
@@ -15,7 +15,7 @@ function say(buffer: ReplayBuffer, budget: ReplayBudget, text: string): void {
 }
 
 test('what many notebooks have said is bounded together, and the oldest goes first', () => {
-  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MOST_BYTES });
+  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MAX_BYTES });
   const quiet = new ReplayBuffer();
   say(quiet, budget, 'first');
   const talkers = Array.from({ length: 20 }, () => new ReplayBuffer());
@@ -23,10 +23,10 @@ test('what many notebooks have said is bounded together, and the oldest goes fir
   const text = 'x'.repeat(1_000);
   for (let round = 0; round < 500; round++) {
     for (const talker of talkers) say(talker, budget, text);
-    assert.ok(all() <= MOST_BYTES, `${all()} bytes`);
+    assert.ok(all() <= MAX_BYTES, `${all()} bytes`);
   }
   assert.is(quiet.bytes, 0);
-  assert.ok(all() > MOST_BYTES / 2);
+  assert.ok(all() > MAX_BYTES / 2);
   for (const talker of talkers) assert.ok(talker.bytes > 0, 'each keeps what it said last');
 });
 
@@ -43,14 +43,14 @@ test('the memory of what is dropped is free at once', async () => {
   };
   const before = await held();
   const buffer = new ReplayBuffer();
-  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MOST_BYTES });
+  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MAX_BYTES });
   for (let image = 0; image < 200; image++) say(buffer, budget, 'x'.repeat(500_000));
   const now = (await held()) - before;
-  assert.ok(now <= 2 * MOST_BYTES, `${now} bytes are held`);
+  assert.ok(now <= 2 * MAX_BYTES, `${now} bytes are held`);
 });
 
 test('what a kernel that is gone had said counts no more', () => {
-  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MOST_BYTES });
+  const budget = new ReplayBudget({ ...GATEWAY_LIMITS, replayBytes: MAX_BYTES });
   const text = 'x'.repeat(100_000);
   const gone = new ReplayBuffer();
   for (let line = 0; line < 15; line++) say(gone, budget, text);

@@ -10,7 +10,7 @@ import { runPython } from './python.ts';
 const CASES = join(PROJECT_ROOT, 'test/live/helper/patch_cases.py');
 const SEEDS = Array.from({ length: seedCount(3) }, (_, at) => FIRST_SEED + at);
 /** Of 40 random changes; the others make something new, or lose something. */
-const LEAST_PATCHES = 10;
+const MIN_PATCHES = 10;
 
 for (const seed of SEEDS)
   test(`small changes of a large graph travel as patches, seed ${seed}`, async () => {
@@ -18,7 +18,7 @@ for (const seed of SEEDS)
     try {
       const argv = [CASES, join(PROJECT_ROOT, 'live/helper'), blobs, String(seed)];
       const patches = Number(await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv));
-      assert.ok(patches >= LEAST_PATCHES, `NBOS_SEED=${seed}: ${patches} patches`);
+      assert.ok(patches >= MIN_PATCHES, `NBOS_SEED=${seed}: ${patches} patches`);
     } finally {
       rmSync(blobs, { recursive: true, force: true });
     }

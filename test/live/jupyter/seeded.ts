@@ -14,6 +14,6 @@ export function seeded(): { seed: number; next: () => number } {
   return { seed, next };
 }
 
-export function randomBytesOf(next: () => number, most: number): Buffer {
-  return Buffer.from(Array.from({ length: Math.floor(next() * most) }, () => next() * 256));
+export function randomBytesOf(next: () => number, max: number): Buffer {
+  return Buffer.from(Array.from({ length: Math.floor(next() * max) }, () => next() * 256));
 }

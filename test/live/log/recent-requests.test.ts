@@ -5,11 +5,11 @@ import { RecentRequests } from '../../../live/log/recent-requests.ts';
 
 const WORDS = ['', 'a', '1', '\n', '\t', '"', '\\', '],[', '😀', '\ud800'];
 
-for (const most of [1, 64, 150])
-  test(`random keys are remembered and forgotten as by a Map of ${most}`, () => {
-    const random = seedrandom(String(most));
+for (const max of [1, 64, 150])
+  test(`random keys are remembered and forgotten as by a Map of ${max}`, () => {
+    const random = seedrandom(String(max));
     const word = (): string => WORDS[Math.floor(random() * WORDS.length)]!;
-    const [packed, plain] = [new RecentRequests(most), new Map<string, number>()];
+    const [packed, plain] = [new RecentRequests(max), new Map<string, number>()];
     let session = '';
     for (let cell = 0; cell < 3_000; cell++) {
       if (random() < 0.02) session = word();
@@ -17,7 +17,7 @@ for (const most of [1, 64, 150])
       assert.is(packed.get(key), plain.get(key));
       if (plain.has(key)) continue;
       packed.add(key, cell);
-      if (plain.set(key, cell).size > most) plain.delete(plain.keys().next().value!);
+      if (plain.set(key, cell).size > max) plain.delete(plain.keys().next().value!);
       assert.equal(packed.entries(), [...plain]);
     }
   });

@@ -29,7 +29,7 @@ function gatewayIn(name: string, rentals?: EnrolmentOptions['rentals']) {
     keysFolder,
     keys,
     allowed,
-    most: 9,
+    max: 9,
     site: () => ({}),
     log,
     rentals,

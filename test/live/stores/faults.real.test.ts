@@ -155,7 +155,7 @@ for (const { name, missing, start, url, prepare } of KINDS) {
 }
 
 const WORKER = fileURLToPath(new URL('./large-object.ts', import.meta.url));
-const MOST_MB = 220;
+const MAX_MB = 220;
 
 async function large(url: string): Promise<void> {
   const built = WORKER.replace(/\.ts$/, '.js');
@@ -168,7 +168,7 @@ async function large(url: string): Promise<void> {
   assert.ok(took.found);
   assert.is(took.read, LARGE);
   assert.is(took.left, 0);
-  assert.ok(took.grownMb < MOST_MB, `its memory grew by ${took.grownMb} MB`);
+  assert.ok(took.grownMb < MAX_MB, `its memory grew by ${took.grownMb} MB`);
 }
 
 test('file: 600 MB', async () => {

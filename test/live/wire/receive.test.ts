@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert';
 import { LINK_SLICE_MS, receiveAll } from '../../../live/wire/receive.ts';
 
 /** Turns of the loop for 200 messages of 1 ms each, on a pretended clock. */
-async function iterationsFor(otherWorkMs: number, mostSliceMs?: number): Promise<number> {
+async function iterationsFor(otherWorkMs: number, maxSliceMs?: number): Promise<number> {
   const { now } = performance;
   let [clockMs, iterations] = [0, 0];
   performance.now = () => clockMs;
@@ -17,7 +17,7 @@ async function iterationsFor(otherWorkMs: number, mostSliceMs?: number): Promise
     for (let message = 0; message < 200; message++) yield [];
   }
   const take = (): void => void clockMs++;
-  await receiveAll(socket(), take, pino({ level: 'silent' }), () => false, mostSliceMs);
+  await receiveAll(socket(), take, pino({ level: 'silent' }), () => false, maxSliceMs);
   clearImmediate(next);
   performance.now = now;
   return iterations;

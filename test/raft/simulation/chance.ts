@@ -15,8 +15,8 @@ export class Chance {
   readonly next = (): number => hash4(this.#seed, this.#stream, this.#count++, 0) / 2 ** 32;
 
   /** An integer, least ≤ x ≤ most. */
-  between(least: number, most: number): number {
-    return least + Math.floor(this.next() * (most - least + 1));
+  between(min: number, max: number): number {
+    return min + Math.floor(this.next() * (max - min + 1));
   }
 
   hits(probability: number): boolean {

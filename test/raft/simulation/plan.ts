@@ -37,8 +37,8 @@ export interface Plan {
 /** Each kind of fault is off in some runs, so that one does not hide what another shows. */
 export function planOf(seed: number): Plan {
   const chance = new Chance(seed, 1);
-  const some = (share: number, most: number): number =>
-    chance.hits(share) ? chance.next() * most : 0;
+  const some = (share: number, max: number): number =>
+    chance.hits(share) ? chance.next() * max : 0;
   const electionTicks = chance.between(5, 12);
   const checkQuorum = chance.hits(0.7);
   const memberChange = some(0.6, 0.1);

@@ -18,7 +18,7 @@ import type { Plan } from './plan.ts';
 import { Safety } from './safety.ts';
 import { type Sabotage, SimMember } from './sim-member.ts';
 
-const MOST_MEMBERS = 6;
+const MAX_MEMBERS = 6;
 
 /** How much a run exercised. */
 export interface Exercise {
@@ -209,7 +209,7 @@ export class Simulation {
     let change: ConfigChange;
     if (config.learners.length > 0 && this.#chance.hits(0.6))
       change = { type: 'promote', member: config.learners[0]! };
-    else if (members.length < MOST_MEMBERS && this.#chance.hits(0.6))
+    else if (members.length < MAX_MEMBERS && this.#chance.hits(0.6))
       change = { type: 'add-learner', member: this.#nextId };
     else if (isVoter(config, member) && this.#chance.hits(0.3)) change = { type: 'demote', member };
     else change = { type: 'remove', member };

@@ -10,8 +10,8 @@ export class Names {
   readonly list: NameList;
   readonly of = words();
 
-  constructor(what: string, most: number) {
-    this.list = new NameList(what, most);
+  constructor(what: string, max: number) {
+    this.list = new NameList(what, max);
   }
 
   name(job: number): string {

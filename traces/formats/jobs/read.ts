@@ -5,7 +5,7 @@ import { FaultList } from '../../tables/faults.ts';
 import { columnIn, type Header } from '../../tables/header.ts';
 import { readTable, type TableRow } from '../../tables/table.ts';
 import { type DateOrder, unorderedDate } from '../../tables/times.ts';
-import { gpuMillisOf, MOST_GPUS, MS_PER_S, noteEncoding } from '../fields.ts';
+import { gpuMillisOf, MAX_GPUS, MS_PER_S, noteEncoding } from '../fields.ts';
 import type { ImportContext } from '../importer.ts';
 import type { Field, FieldColumns } from './columns.ts';
 import { Jobs, type Names } from './jobs.ts';
@@ -70,14 +70,14 @@ export async function readJobs(
   const free = read.jobs.gpuTypes.clear((name) => name.includes('|'));
   const message = 'placed on any type of GPU: jobs that name several types to choose from';
   if (free > 0) notes.add('gpu-type-alternatives', message, path, free);
-  for (const [field, values, most, unit, other] of [
+  for (const [field, values, max, unit, other] of [
     ['gpu_load', read.jobs.utilizationPct, 1, '%', 'share'],
     ['gpu_memory', read.jobs.gpuMemoryMb, MAX_LIKELY_GB, 'MB', 'GB'],
   ] as const)
-    if (found[field]?.[0]?.unit === '' && values.every((value = 0) => value <= most))
+    if (found[field]?.[0]?.unit === '' && values.every((value = 0) => value <= max))
       notes.add(
         `${field.replace('_', '-')}-unit`,
-        `${field} is read in ${unit}, and never exceeds ${most}; its column may need :${other}`,
+        `${field} is read in ${unit}, and never exceeds ${max}; its column may need :${other}`,
         path,
       );
   return read;
@@ -407,11 +407,11 @@ class JobReader {
    */
   #shapeOf(row: TableRow): number {
     const gpus = this.#gpus === undefined ? 1 : this.#gpus.read(row) || 0;
-    if (gpus > MOST_GPUS)
+    if (gpus > MAX_GPUS)
       row.refuse(
         'trace-bad-value',
         0,
-        `found ${gpus} GPUs; expected at most ${MOST_GPUS}`,
+        `found ${gpus} GPUs; expected at most ${MAX_GPUS}`,
         'too many GPUs',
       );
     const isWhole = gpus === Math.floor(gpus);

@@ -17,7 +17,7 @@ const MISSING = new Set([
   '\\n',
   '-1',
 ]);
-const MOST = 1e19;
+const MAX = 1e19;
 
 const UNIT_NAMES = new Map([
   [1e-6, 'nanoseconds'],
@@ -98,7 +98,7 @@ export class TimeColumn {
     const { c } = this;
     if (this.#isText !== true) {
       const value = row.numberOrNaN(c);
-      if (value >= 0 && value < MOST) {
+      if (value >= 0 && value < MAX) {
         this.#isText = false;
         return value * (this.#unitMs ?? 1);
       }

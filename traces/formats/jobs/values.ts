@@ -1,14 +1,14 @@
 import { MAX_GPU_MEMORY_MB } from '../../native/gpu-memory.ts';
 import type { NameList } from '../../native/interning.ts';
 import type { TableRow } from '../../tables/table-row.ts';
-import { MOST_GPUS } from '../fields.ts';
+import { MAX_GPUS } from '../fields.ts';
 import { type Factor, FIELDS, type Field } from './columns.ts';
 import { rowTresGpus, type TresContext, tresAmount } from './slurm.ts';
 import { isMissing } from './times.ts';
 
-const MOST_AMOUNT = 1e12;
+const MAX_AMOUNT = 1e12;
 const MAX_AMOUNTS: Partial<Record<Field, number>> = {
-  gpus: MOST_GPUS,
+  gpus: MAX_GPUS,
   gpu_memory: MAX_GPU_MEMORY_MB,
   gpu_load: 100,
 };
@@ -34,7 +34,7 @@ export class AmountColumns {
   readonly #factors: readonly { readonly c: number; readonly scale: number }[];
   readonly #mayLack: boolean;
   readonly #field: Field;
-  readonly #most: number;
+  readonly #max: number;
   readonly #tres: TresContext;
 
   constructor(
@@ -51,7 +51,7 @@ export class AmountColumns {
     }));
     this.#mayLack = mayLack;
     this.#field = field;
-    this.#most = MAX_AMOUNTS[field] ?? MOST_AMOUNT;
+    this.#max = MAX_AMOUNTS[field] ?? MAX_AMOUNT;
     this.#tres = tres;
   }
 
@@ -65,19 +65,19 @@ export class AmountColumns {
       let value = scale === 0 ? this.#fromTres(row, c) : row.numberOrNaN(c) * scale;
       if (value === undefined) return Number.NaN;
       if (Number.isNaN(value)) value = this.#withSuffix(row.text(c).trim());
-      if (!(value >= 0 && value <= this.#most)) {
+      if (!(value >= 0 && value <= this.#max)) {
         // kubectl prints <none> for a resource that a pod does not ask for.
         if (row.text(c) === '<none>' || (this.#mayLack && isUnmeasured(row.text(c))))
           return Number.NaN;
         const isMeasurement = this.#field === 'gpu_load' || this.#field === 'gpu_memory';
         row.fail(
           c,
-          `a number from 0 to ${isMeasurement ? Math.floor(this.#most / scale) : this.#most}`,
+          `a number from 0 to ${isMeasurement ? Math.floor(this.#max / scale) : this.#max}`,
         );
       }
       product *= value;
     }
-    if (product > this.#most) row.fail(this.#factors[0]!.c, `a product of at most ${this.#most}`);
+    if (product > this.#max) row.fail(this.#factors[0]!.c, `a product of at most ${this.#max}`);
     return product;
   }
 

@@ -80,12 +80,12 @@ function messagesOf(byType: object, session: string, parent: Uint8Array): Jupyte
 
 const ASK_EXIT = Buffer.from('"ask_exit"');
 /** Only small replies are parsed for `exit()`, because parsing blocks the event loop. */
-const MOST_EXIT_REPLY_BYTES = 2 ** 20;
+const MAX_EXIT_REPLY_BYTES = 2 ** 20;
 
 /** Whether an execute_reply says that the cell has called `exit()` or `quit()` on the kernel. */
 export function asksToExit({ content }: JupyterMessage): boolean {
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
-  if (bytes.length > MOST_EXIT_REPLY_BYTES || !bytes.includes(ASK_EXIT)) return false;
+  if (bytes.length > MAX_EXIT_REPLY_BYTES || !bytes.includes(ASK_EXIT)) return false;
   const payload = parseObject(content)?.['payload'];
   return (
     Array.isArray(payload) &&

@@ -4,7 +4,7 @@ import { type Channel, type JupyterMessage, sizeOf } from '../../../jupyter/mess
 import type { KernelLimits } from '../limits.ts';
 
 /** Headers are scanned on the agent's event loop, so they must be small. */
-const MOST_HEADER_BYTES = 2 ** 20;
+const MAX_HEADER_BYTES = 2 ** 20;
 
 /**
  * Replaces an oversized kernel message by a small one that explains why. All kernels of a host
@@ -16,7 +16,7 @@ export function withinLimits(
   { outputBytes, outputBuffers, recordBytes }: KernelLimits,
 ): JupyterMessage | undefined {
   const { header, parent, buffers } = message;
-  if (header.length + parent.length > MOST_HEADER_BYTES) return undefined;
+  if (header.length + parent.length > MAX_HEADER_BYTES) return undefined;
   const bytes = sizeOf(message);
   // Outside iopub, allow at least `recordBytes`: the Python helper's replies carry changed
   // variables, and must get through even if the output limit is lower.

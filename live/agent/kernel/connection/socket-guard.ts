@@ -19,7 +19,7 @@ const net = require('node:net');
 const [GREETING, MORE, LONG, COMMAND] = [64, 1, 2, 4];
 const HUGE_FRAME = Buffer.from([LONG, 0x7f, 0, 0, 0, 0, 0, 0, 0]);
 
-function relay(agent, path, most) {
+function relay(agent, path, max) {
   const kernel = net.connect(path);
   let [greeted, body, frames, bytes, held] = [0, 0, 0, 0, Buffer.alloc(0)];
   kernel.on('data', (came) => {
@@ -40,7 +40,7 @@ function relay(agent, path, most) {
       if (data.length - at < header) break;
       body = flags & LONG ? Number(data.readBigUInt64BE(at + 1)) : data[at + 1];
       bytes += body;
-      if (++frames > most.frames || bytes > most.bytes) {
+      if (++frames > max.frames || bytes > max.bytes) {
         agent.write(Buffer.concat([data.subarray(0, at), HUGE_FRAME]));
         return kernel.destroy();
       }
@@ -55,9 +55,9 @@ function relay(agent, path, most) {
   kernel.on('error', () => {}).on('close', () => agent.end().resume());
 }
 
-parentPort.on('message', ({ port, paths, most }) => {
+parentPort.on('message', ({ port, paths, max }) => {
   const servers = paths.map(([own, kernel]) =>
-    net.createServer((agent) => relay(agent, kernel, most)).listen(own));
+    net.createServer((agent) => relay(agent, kernel, max)).listen(own));
   let left = servers.length;
   for (const server of servers) {
     server.on('listening', () => --left === 0 && port.postMessage(''));
@@ -98,8 +98,8 @@ export async function guardSockets(
     return [connection[channel], direct[channel]].map((each) => each.slice('ipc://'.length));
   });
   const { port1: own, port2: port } = new MessageChannel();
-  const most = { frames: outputBuffers + SPARE_FRAMES, bytes: frameBytes };
-  thread.postMessage({ port, paths, most }, [port]);
+  const max = { frames: outputBuffers + SPARE_FRAMES, bytes: frameBytes };
+  thread.postMessage({ port, paths, max }, [port]);
   const [failure] = await once(own, 'message');
   if (failure === '') return { connection, close: () => own.close() };
   own.close();

@@ -2,8 +2,8 @@ import { parseObject, readField } from '../../../jupyter/fields.ts';
 import { bytesOf } from '../../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../../jupyter/message.ts';
 
-const MOST_IDS = 1_000;
-const MOST_ID_CHARS = 100;
+const MAX_IDS = 1_000;
+const MAX_ID_CHARS = 100;
 
 /**
  * Tracks the subshells that one process has created. JupyterLab sends widget messages to a
@@ -17,9 +17,9 @@ export class Subshells {
   learn({ header, content }: JupyterMessage): void {
     if (readField(header, 'msg_type') !== 'create_subshell_reply') return;
     const id = readField(content, 'subshell_id');
-    if (id === undefined || id.length > MOST_ID_CHARS) return;
+    if (id === undefined || id.length > MAX_ID_CHARS) return;
     this.#ids.add(id);
-    if (this.#ids.size > MOST_IDS) this.#ids.delete(this.#ids.keys().next().value!);
+    if (this.#ids.size > MAX_IDS) this.#ids.delete(this.#ids.keys().next().value!);
   }
 
   /** Redirects a message for an unknown subshell to the main shell. */

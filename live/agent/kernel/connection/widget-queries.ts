@@ -1,7 +1,7 @@
 import { parseObject, readField } from '../../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../../jupyter/message.ts';
 
-const MOST_QUERY_BYTES = 1_000;
+const MAX_QUERY_BYTES = 1_000;
 
 /**
  * Whether a shell message only asks for the state of widgets, as a reloaded page does. On the shell
@@ -9,7 +9,7 @@ const MOST_QUERY_BYTES = 1_000;
  */
 export function isWidgetQuery({ header, content }: JupyterMessage): boolean {
   const type = readField(header, 'msg_type');
-  if (!type?.startsWith('comm_') || content.length > MOST_QUERY_BYTES) return false;
+  if (!type?.startsWith('comm_') || content.length > MAX_QUERY_BYTES) return false;
   const { target_name: target, data } = parseObject(content) ?? {};
   if (type === 'comm_open') return target === 'jupyter.widget.control';
   if (type === 'comm_info_request') return target === 'jupyter.widget';

@@ -44,10 +44,10 @@ export interface PickedRecord extends ProcessFacts {
 export async function pickRecord(
   folders: BlobFolders,
   name: string,
-  mostBytes = KERNEL_LIMITS.recordBytes,
+  maxBytes = KERNEL_LIMITS.recordBytes,
 ): Promise<PickedRecord | undefined> {
   const file = join(folders.spool, `${name}.json`);
-  const text = await contentOf(file, mostBytes);
+  const text = await contentOf(file, maxBytes);
   if (text === undefined) return undefined;
   const record = await takeRecord(folders, text, file);
   rmSync(file, { force: true });
@@ -78,12 +78,12 @@ const IN_REPLY = Buffer.from('"nbos_record":');
 /** Separates the Python helper's report of changed variables, if any, from an execute_reply. */
 export function splitReply(
   reply: JupyterMessage,
-  mostBytes: number,
+  maxBytes: number,
 ): { reply: JupyterMessage; text?: string } {
   const { content } = reply;
   const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
   // Do not extract the changes from an oversized reply: parsing it would block the event loop.
-  if (bytes.length > mostBytes || !bytes.includes(IN_REPLY)) return { reply };
+  if (bytes.length > maxBytes || !bytes.includes(IN_REPLY)) return { reply };
   const fields = parseObject(content);
   const text = fields?.['nbos_record'];
   if (fields === undefined || typeof text !== 'string') return { reply };
@@ -94,7 +94,7 @@ export function splitReply(
 const readLater = promisify(read);
 
 /** Reads only regular files, because user code can put anything in the spool. */
-async function contentOf(file: string, mostBytes: number): Promise<string | undefined> {
+async function contentOf(file: string, maxBytes: number): Promise<string | undefined> {
   let handle: number;
   try {
     handle = openSync(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
@@ -104,8 +104,8 @@ async function contentOf(file: string, mostBytes: number): Promise<string | unde
   try {
     const found = fstatSync(handle);
     if (!found.isFile()) throw damaged(file, 'it is no file');
-    if (found.size > mostBytes)
-      throw damaged(file, `it has ${found.size} bytes, at most ${mostBytes} are taken`);
+    if (found.size > maxBytes)
+      throw damaged(file, `it has ${found.size} bytes, at most ${maxBytes} are taken`);
     // The file may grow meanwhile, so read only the size that was checked.
     const bytes = Buffer.allocUnsafe(found.size);
     const isSmall = found.size <= AT_ONCE_BYTES;

@@ -27,7 +27,7 @@ import {
 const MOUNTS = ['/sys/fs/cgroup', '/sys/fs/cgroup/unified'];
 const OF_A_KERNEL = /^\/sys\/fs\/cgroup\/(.+\/)?nbos-[0-9a-f]{12}\/(nbos-user-[\w-]+\/)?\d+$/;
 const POLL_MS = 5;
-const MOST_ROUNDS = 5;
+const MAX_ROUNDS = 5;
 /**
  * Shell script that kills all kernels when its stdin closes, which any exit of the agent causes.
  */
@@ -102,7 +102,7 @@ function makeParent(): string {
 export async function moveInto(cgroup: string, leader: number): Promise<void> {
   const file = join(cgroup, 'cgroup.procs');
   let outside = [leader];
-  for (let round = 0; round < MOST_ROUNDS && outside.length > 0; round++) {
+  for (let round = 0; round < MAX_ROUNDS && outside.length > 0; round++) {
     for (const pid of outside)
       await writeFile(file, String(pid)).catch((error: NodeJS.ErrnoException) => {
         if (error.code !== 'ESRCH') throw error;

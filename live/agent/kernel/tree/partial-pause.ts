@@ -3,12 +3,12 @@ import { signalProcess } from './tree.ts';
 
 const CHECK_MS = 1_000;
 /** Most scans for new processes to stop, so that endless forking cannot keep the agent busy. */
-const MOST_ROUNDS = 10;
+const MAX_ROUNDS = 10;
 /**
  * A server that keeps running can resume stopped processes. Once this many checks have found a
  * stopped process running, all of the kernel's processes are paused, including the servers.
  */
-const MOST_ESCAPES = 10;
+const MAX_ESCAPES = 10;
 
 export interface Pausable {
   readonly pid: number;
@@ -31,7 +31,7 @@ export function pauseExceptServers(kernel: Pausable): () => void {
 
   const stopOthers = (): boolean => {
     const seen = new Set(servers);
-    for (let round = 0; round < MOST_ROUNDS; round++) {
+    for (let round = 0; round < MAX_ROUNDS; round++) {
       const found = kernel.members().filter((pid) => !seen.has(pid));
       // Spare the children that a server has started since the list of servers was made.
       const others = found.filter((pid) => !servers.includes(Number(statOf(pid)[1])));
@@ -48,7 +48,7 @@ export function pauseExceptServers(kernel: Pausable): () => void {
     return false;
   };
   const enforce = (): void => {
-    if (servers.length === 0 || escapes >= MOST_ESCAPES || !stopOthers()) {
+    if (servers.length === 0 || escapes >= MAX_ESCAPES || !stopOthers()) {
       kernel.pause();
       return;
     }

@@ -17,7 +17,7 @@ import {
 } from './tree.ts';
 
 /** Most scans for new processes to stop, so that endless forking cannot keep the agent busy. */
-const MOST_ROUNDS = 10;
+const MAX_ROUNDS = 10;
 const START_MS = 60_000;
 
 /** Starts a kernel under live/helper/reaper.py. Undefined if `python` cannot run that. */
@@ -70,7 +70,7 @@ export function pausing(members: () => number[]): Pick<ProcessTree, 'pause' | 'r
   const stopped = new Set<number>();
   return {
     pause: () => {
-      for (let round = 0; round < MOST_ROUNDS; round++) {
+      for (let round = 0; round < MAX_ROUNDS; round++) {
         const running = members().filter((pid) => !stopped.has(pid));
         if (running.length === 0) return;
         for (const pid of running) {

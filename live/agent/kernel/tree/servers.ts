@@ -3,9 +3,9 @@ import { descendantsOf } from './descendants.ts';
 import { orElse } from './tree.ts';
 
 /** A kernel with more processes is not searched for servers, as reading /proc blocks the agent. */
-const MOST_PROCESSES = 256;
+const MAX_PROCESSES = 256;
 /** A kernel whose processes have more open files in total is not searched for servers. */
-const MOST_FILES = 4096;
+const MAX_FILES = 4096;
 /**
  * The helper sets this variable after the kernel has started. /proc therefore shows it only for
  * programs that cells have launched, and not for the kernel, its wrappers or its forked workers.
@@ -30,7 +30,7 @@ interface TcpSocket {
  * the tree. A coordinator such as Ray's has connections, and would declare paused workers dead.
  */
 export function serversAmong(root: number, members: readonly number[]): number[] {
-  if (members.length < 2 || members.length > MOST_PROCESSES) return [];
+  if (members.length < 2 || members.length > MAX_PROCESSES) return [];
   const markOf = (pid: number): string | undefined => MARK.exec(procFile(pid, 'environ'))?.[1];
   const inherited = markOf(root);
   const launched = members.filter((pid) => ![undefined, inherited].includes(markOf(pid)));
@@ -59,14 +59,14 @@ export function procFile(pid: number, name: string): string {
   return orElse(() => readFileSync(`/proc/${pid}/${name}`, 'latin1'), '');
 }
 
-/** What each process has open. Undefined if that is more than MOST_FILES in all. */
+/** What each process has open. Undefined if that is more than MAX_FILES in all. */
 function openFiles(pids: readonly number[]): Map<number, string[]> | undefined {
   const files = new Map<number, string[]>();
   let count = 0;
   for (const pid of pids) {
     const names = orElse(() => readdirSync(`/proc/${pid}/fd`), []);
     count += names.length;
-    if (count > MOST_FILES) return undefined;
+    if (count > MAX_FILES) return undefined;
     const links = names.map((name) => orElse(() => readlinkSync(`/proc/${pid}/fd/${name}`), ''));
     files.set(pid, links);
   }

@@ -51,7 +51,7 @@ export function rankProcesses(pids: readonly number[], userMb: number, hostMb: n
     (sum, { score, mb }) => sum + (score === TEMPORARY_SCORE ? mb : 0),
     0,
   );
-  const largestMb = lasting.reduce((most, { mb }) => Math.max(most, mb), 0);
+  const largestMb = lasting.reduce((max, { mb }) => Math.max(max, mb), 0);
   const restMb = Math.max(0, userMb - temporaryMb - largestMb);
   const wanted = Math.min(TEMPORARY_SCORE - 1, KERNEL_SCORE + Math.round((1000 * restMb) / hostMb));
   for (const { pid, score } of lasting)

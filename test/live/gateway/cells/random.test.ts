@@ -9,14 +9,14 @@ const COUNT = seedCount(2000);
 const REGRESSIONS = [27_831];
 const STEPS = 150;
 /** More than any queue of cells needs. */
-const MOST_CALM = 10_000;
+const MAX_CALM = 10_000;
 
 /** Things happen at random, then nothing fails any more, and every cell must come to its end. */
 function run(world: World): void {
   const { dice } = world;
   for (let at = 0; at < STEPS; at++) dice.of(dice.chance(75) ? world.calm : world.faults)();
   if (dice.chance(10)) world.close();
-  for (let at = 0; at < MOST_CALM && world.calm.some((act) => act()); at++);
+  for (let at = 0; at < MAX_CALM && world.calm.some((act) => act()); at++);
   world.check();
 }
 

@@ -191,7 +191,7 @@ export class Swarm {
     this.#actions = this.#chooseActions();
     if (site === 'new') this.#equipHosts();
     if (extra === 'full disks')
-      for (const most of [1, 8]) this.#actions.push(['fill a disk', () => this.#fillDisk(most)]);
+      for (const max of [1, 8]) this.#actions.push(['fill a disk', () => this.#fillDisk(max)]);
     if (this.#grows) this.#actions.push(...this.#growthActions());
     this.history.push(
       `${kind.name} ${JSON.stringify({ hosts, store: this.agents.hasStore, limits })}`,
@@ -554,10 +554,10 @@ export class Swarm {
     provisioning.enable(host);
   }
 
-  #loseHost(most: number): void {
+  #loseHost(max: number): void {
     const { agents } = this;
     const hosts = this.#existing;
-    while (this.#down.size < Math.min(most, hosts.length)) {
+    while (this.#down.size < Math.min(max, hosts.length)) {
       const host = hosts[this.#draw(hosts.length)]!;
       if (this.#down.has(host)) continue;
       this.#down.add(host);
@@ -574,9 +574,9 @@ export class Swarm {
   }
 
   /** A host's disk becomes full after fewer than `most` writes, until the host is healed. */
-  #fillDisk(most: number): void {
+  #fillDisk(max: number): void {
     const { writesLeft, hosts } = this.agents;
-    if (writesLeft.size === 0) writesLeft.set(hosts[this.#draw(hosts.length)]!, this.#draw(most));
+    if (writesLeft.size === 0) writesLeft.set(hosts[this.#draw(hosts.length)]!, this.#draw(max));
     this.history.push(`  writes left: ${[...writesLeft]}`);
   }
 

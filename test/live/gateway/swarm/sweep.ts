@@ -18,7 +18,7 @@ const EXPLAINED_AFTER_MS = 15_000;
 interface Expected {
   readonly code: number;
   /** how often the command may begin */
-  mostRuns: number;
+  maxRuns: number;
   isCancelled?: true;
   /** set for a terminal: whether a program works in it */
   isBusy?: boolean;
@@ -77,7 +77,7 @@ export class Sweep {
     for (const [id, expected] of this.#expected) {
       if (!known.has(id)) this.#expected.delete(id);
       if (!known.has(id) && expected.isBusy !== undefined) this.#unlisted.add(id);
-      expected.mostRuns = this.#runs(id);
+      expected.maxRuns = this.#runs(id);
       if (!known.get(id)?.record.end) expected.shown = undefined;
     }
     return how;
@@ -112,7 +112,7 @@ export class Sweep {
         ...size,
       });
       await this.#jobs.submit(request, USERS[draw(2)]!).then(
-        ({ record }) => this.#expected.set(record.id, { code, mostRuns: 1 + retries }),
+        ({ record }) => this.#expected.set(record.id, { code, maxRuns: 1 + retries }),
         (error) => assert.ok(this.#disk.isFull, error.stack),
       );
     }
@@ -125,7 +125,7 @@ export class Sweep {
     const env = isBusy ? { PROGRAM: 'python' } : {};
     const request = JOB_REQUEST.parse({ kind: 'shell', terminal, env, gpus: draw(2) });
     await this.#jobs.submit({ ...request, labName: '1' }, USERS[draw(2)]!).then(
-      ({ record }) => this.#expected.set(record.id, { code: 130, mostRuns: 1, isBusy }),
+      ({ record }) => this.#expected.set(record.id, { code: 130, maxRuns: 1, isBusy }),
       (error) => assert.ok(this.#disk.isFull, error.stack),
     );
   }
@@ -149,7 +149,7 @@ export class Sweep {
     expected.isCancelled = true;
     job.cancel();
     await this.#jobs.triedToStore();
-    const bound = job.status().cause === 'not-stored' ? 'runsAtCancel' : 'mostRuns';
+    const bound = job.status().cause === 'not-stored' ? 'runsAtCancel' : 'maxRuns';
     expected[bound] = this.#runs(job.record.id);
   }
 
@@ -171,7 +171,7 @@ export class Sweep {
       const job = this.#jobs.get(id, ADMIN);
       const status = job.status();
       const { state, exitCode, reason, endedAt, host } = status;
-      assert.ok(this.#runs(id) <= expected.mostRuns, 'a job ran more often than allowed');
+      assert.ok(this.#runs(id) <= expected.maxRuns, 'a job ran more often than allowed');
       assert.ok(this.#runs(id) <= (expected.runsAtCancel ?? Infinity), 'a cancelled job began');
       const result = endedAt === null ? undefined : `${state} ${exitCode} ${endedAt}`;
       expected.shown ??= result;
@@ -209,7 +209,7 @@ export class Sweep {
     this.check();
     for (const job of this.#all().filter((each) => each.status().cause === 'held')) {
       const { id, retries } = job.record;
-      this.#expected.get(id)!.mostRuns = this.#runs(id) + 1 + retries;
+      this.#expected.get(id)!.maxRuns = this.#runs(id) + 1 + retries;
       job.release();
     }
     // A shell never ends by itself, so the manual has the operator shut these down.

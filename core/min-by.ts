@@ -1,5 +1,5 @@
 /** The first item with the lowest cost. Costs are lists that are compared element by element. */
-export function leastBy<T>(items: readonly T[], costOf: (item: T) => number[]): T | undefined {
+export function minBy<T>(items: readonly T[], costOf: (item: T) => number[]): T | undefined {
   let best: { item: T; cost: number[] } | undefined;
   for (const item of items) {
     const cost = costOf(item);
