@@ -121,17 +121,17 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
   const { doing, run, title } = ACTIONS[name];
   const { id, name: notebook } = row;
   const number = (deeds.value[0]?.number ?? 0) + 1;
-  const tell = (state: Deed['state'], text: string): void => {
+  const notify = (state: Deed['state'], text: string): void => {
     const others = deeds.value.filter((deed) => deed.number !== number);
     const deed = { number, at: Date.now(), id, name: notebook, text, state };
     deeds.value = [deed, ...others].slice(0, MAX_DEEDS);
   };
-  tell('doing', doing);
+  notify('doing', doing);
   try {
-    tell('done', await run(id, target));
+    notify('done', await run(id, target));
   } catch (error) {
     const why = (error as Error).message.replace(`kernel ${id}: `, '');
-    tell('failed', `${title} failed: ${why}`);
+    notify('failed', `${title} failed: ${why}`);
   }
 }
 

@@ -27,10 +27,10 @@ import { storedArguments } from './site/joined.ts';
 
 /** `nbos doctor`: checks this host, or diagnoses a dead kernel. Exits with 1 on a problem. */
 export async function examineHost(given: Arguments): Promise<void> {
-  const tell = (finding: Finding): void => {
+  const notify = (finding: Finding): void => {
     if (!isSet(given, 'json')) printResult(given, findingText(finding), undefined);
   };
-  const findings = await runChecks(given, tell);
+  const findings = await runChecks(given, notify);
   printResult(given, verdictText(findings), findings);
   if (findings.some(({ level }) => level === 'problem')) process.exitCode = 1;
 }
@@ -38,20 +38,20 @@ export async function examineHost(given: Arguments): Promise<void> {
 /** Runs the checks that the flags of `nbos doctor` ask for, and tells each finding at once. */
 export async function runChecks(
   given: Arguments,
-  tell: (finding: Finding) => void,
+  notify: (finding: Finding) => void,
 ): Promise<Finding[]> {
   const host = hostSettings(
     storedArguments(given) ?? withRememberedSite(given) ?? withInstalledSite(given),
   );
   const [kernel, container] = [textOf(given, 'kernel'), textOf(given, 'container')];
   const isOfHost = kernel === undefined && container === undefined;
-  if (isOfHost && isSet(given, 'gpu')) return examineGpus(given, host, tell);
+  if (isOfHost && isSet(given, 'gpu')) return examineGpus(given, host, notify);
   if (textOf(given, 'report') !== undefined)
     throw new NbosError('usage', '--report needs --gpu, without --kernel or --container');
   if (isOfHost)
     return examine(
       described(given, host),
-      tell,
+      notify,
       isSet(given, 'quick') ? { checks: QUICK_CHECKS } : {},
     );
   const findings: Finding[] = [];
@@ -63,7 +63,7 @@ export async function runChecks(
         container,
       )),
     );
-  findings.forEach(tell);
+  findings.forEach(notify);
   return findings;
 }
 
@@ -110,18 +110,18 @@ function withInstalledSite(given: Arguments): Arguments {
 async function examineGpus(
   given: Arguments,
   host: Settings,
-  tell: (finding: Finding) => void,
+  notify: (finding: Finding) => void,
 ): Promise<Finding[]> {
   const [subject, path] = [described(given, host), textOf(given, 'report')];
   const gpuTrial = trialRequest(subject, host);
-  if (path === undefined) return examine({ ...subject, gpuTrial }, tell);
+  if (path === undefined) return examine({ ...subject, gpuTrial }, notify);
   const refuse = (error: unknown): never => {
     throw unwritable(path, error);
   };
   // Opened first, so that a wrong path does not cost a whole trial.
   const file = await open(path, 'w').catch(refuse);
   try {
-    const findings = await examine({ ...subject, gpuTrial }, tell);
+    const findings = await examine({ ...subject, gpuTrial }, notify);
     await file.writeFile(await reportText(gpuTrial.evidence, findings)).catch(refuse);
     printNote(given, `wrote ${path}`);
     return findings;

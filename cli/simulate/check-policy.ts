@@ -37,7 +37,7 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
   const file = demandedText(given, 'file');
   const outcomes: SuiteOutcome[] = [];
   const isShown = !isSet(given, 'json') && !isSet(given, 'quiet');
-  const tell = (outcome: SuiteOutcome): void => {
+  const notify = (outcome: SuiteOutcome): void => {
     outcomes.push(outcome);
     const { check, fault } = outcome;
     const line = fault === '' ? `ok    ${check}` : `FAIL  ${check}: ${fault}`;
@@ -60,12 +60,12 @@ export async function checkPolicyFile(given: Arguments): Promise<void> {
     orderOf: (order) => order,
     onDone: (_, answer) => {
       ({ policy, warnings } = answer);
-      tell(answer.outcome);
+      notify(answer.outcome);
     },
     onFailure: ({ check }, error) => {
       unusable = loadingError(error);
       if (unusable !== undefined) return false;
-      tell({ check, fault: error.message });
+      notify({ check, fault: error.message });
       return ++endless < MAX_ENDLESS;
     },
   });

@@ -101,10 +101,10 @@ export async function repeatRun(
   let isAnswered = false;
   // The engine handles its first event in its constructor, so buffer it for the listener.
   const early: Parameters<ReturnType<typeof watch>>[] = [];
-  let tell: ReturnType<typeof watch> = (event, effects) => early.push([event, effects]);
+  let notify: ReturnType<typeof watch> = (event, effects) => early.push([event, effects]);
   const after = (event: Event, effects: readonly Effect[]): void => {
     if (isAnswered) return;
-    tell(event, effects);
+    notify(event, effects);
     for (const effect of effects) {
       if (effect.kind !== 'reply') continue;
       check.reply(effect);
@@ -118,8 +118,8 @@ export async function repeatRun(
   const progress = startProgress('repeating', { unit: 'cells', quiet: isSet(given, 'quiet') });
   try {
     const engine = new Engine(trace, policy, config, { before: () => undefined, after }, options);
-    tell = watch(engine);
-    for (const [event, effects] of early) tell(event, effects);
+    notify = watch(engine);
+    for (const [event, effects] of early) notify(event, effects);
     const untilMs = config.untilMs > 0 ? config.untilMs : history.untilMs;
     while (engine.advance(SLICE, untilMs) && !isAnswered && !check.hasFailed) {
       progress.update(engine.replies, trace.cells.count);

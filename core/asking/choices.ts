@@ -132,7 +132,7 @@ export function askHosts(state: State): readonly [min: number, max: number] | un
 }
 
 /** Tells the policy of a cell that has been completed. */
-export function tellOutcome(state: State, execution: Execution): void {
+export function notifyOutcome(state: State, execution: Execution): void {
   const { onCell } = state.policy;
   if (onCell === undefined) return;
   const { session, cell, need, reason, idleMs, steps, slowedMs } = execution;

@@ -1,4 +1,4 @@
-import { tellOutcome } from '../asking/choices.ts';
+import { notifyOutcome } from '../asking/choices.ts';
 import type {
   ExecutionFailed,
   ExecutionReleased,
@@ -82,7 +82,7 @@ export function released(state: State, event: ExecutionReleased): void {
   session.executed++;
   returnContainers(state, execution);
   if (next === undefined || next.cell !== event.successor) return;
-  tellOutcome(state, execution);
+  notifyOutcome(state, execution);
   answer(state, execution, 'completed');
   startSuccessor(state, next, devices);
 }
@@ -102,7 +102,7 @@ export function replied(state: State, event: ExecutionReplied): void {
   if (execution === null) return;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
   execution.steps[STEP.reply]! += event.replyMs;
-  tellOutcome(state, execution);
+  notifyOutcome(state, execution);
   answer(state, execution, 'completed');
 }
 

@@ -12,7 +12,7 @@ import type { KernelEvents, KernelRuntime, RuntimeFactory } from './kernel/runti
 import type { AgentLimits } from './limits.ts';
 import type { GatewayPlace } from './links/gateway-link.ts';
 import type { MemoryBudget } from './memory/budget.ts';
-import type { Blobs, LogStore, Peers, Replica, Room, Tell } from './ports.ts';
+import type { Blobs, LogStore, Notify, Peers, Replica, Room } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
 
 /** The system's hosts, the revoked public keys, and the options that the gateway has sent. */
@@ -58,7 +58,7 @@ export interface ReplicaParts {
   store: LogStore;
   peers: Peers;
   blobs: Blobs;
-  tell: Tell;
+  notify: Notify;
   room: Room;
   log: Logger;
   niced: boolean;

@@ -147,12 +147,12 @@ class RunningAgent implements Agent {
     const saver =
       options.store && new Saver({ store: options.store, blobs, log, now, limits, onFull });
     this.#saver = saver;
-    const tell = (...said: Parameters<GatewayLink['tell']>): void => {
+    const notify = (...said: Parameters<GatewayLink['notify']>): void => {
       this.#ticker?.wake();
-      this.#link?.tell(...said);
+      this.#link?.notify(...said);
     };
-    if (options.asksGrants) this.#grants = new AskedGrants(tell);
-    const processes = new Processes(runtimes, root, orphanMs, tell, log, this.#grants);
+    if (options.asksGrants) this.#grants = new AskedGrants(notify);
+    const processes = new Processes(runtimes, root, orphanMs, notify, log, this.#grants);
     this.#processes = processes;
     const guard = new DeviceGuard(options.capacity.gpus, options.gpuAccess, log, this.#limits, () =>
       this.#heartbeat(),
@@ -160,7 +160,7 @@ class RunningAgent implements Agent {
     this.#guard = guard;
     this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
     const replicas = new Replicas({
-      ...{ options, store: this.#store, peers, blobs, processes, saver, guard, tell },
+      ...{ options, store: this.#store, peers, blobs, processes, saver, guard, notify },
       diskRoom,
       room: () => this.#link?.window.room(),
     });
@@ -174,7 +174,7 @@ class RunningAgent implements Agent {
     await this.#removeStrayBlobs(blobs, replicas);
     this.#greet(replicas, processes, await Following.open(folder));
     for (const [kernel, { code, message }] of replicas.unusable())
-      tell({ t: 'replica-failed', kernel, member: 0, code, message });
+      notify({ t: 'replica-failed', kernel, member: 0, code, message });
     this.#vitals = new Vitals({
       ...{ folder, log, ...this.#limits },
       longestSync: () => this.#store.longestSync(),
@@ -392,7 +392,7 @@ class RunningAgent implements Agent {
     if (withoutGatewayMs > 0 && silentMs > withoutGatewayMs) this.#options.onAbandoned?.();
     const positions = this.#replicas?.positions() ?? [];
     const memory = this.#vitals?.nextMemory();
-    this.#link?.tell({
+    this.#link?.notify({
       t: 'agent-beat',
       at: performance.now(),
       positions,

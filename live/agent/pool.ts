@@ -30,7 +30,7 @@ export class Processes {
   readonly #runtimes: RuntimeFactory;
   readonly #root: string;
   readonly #orphanMs: number;
-  readonly #tell: (notice: AgentNotice) => void;
+  readonly #notify: (notice: AgentNotice) => void;
   readonly #log: Logger;
   readonly #grants: AskedGrants | undefined;
   readonly #closed = new AbortController();
@@ -50,14 +50,14 @@ export class Processes {
     runtimes: RuntimeFactory,
     root: string,
     orphanMs: number,
-    tell: (notice: AgentNotice) => void,
+    notify: (notice: AgentNotice) => void,
     log: Logger,
     grants?: AskedGrants,
   ) {
     this.#runtimes = runtimes;
     this.#root = root;
     this.#orphanMs = orphanMs;
-    this.#tell = tell;
+    this.#notify = notify;
     this.#log = log;
     this.#grants = grants;
     this.environments = new EnvironmentPools({
@@ -74,11 +74,11 @@ export class Processes {
   async #refresh(): Promise<void> {
     if (++this.#polls % POLLS_PER_REMINDER === 0)
       for (const pooled of this.names())
-        if (!this.#promised.has(pooled)) this.#tell({ t: 'pooled-ready', pooled });
+        if (!this.#promised.has(pooled)) this.#notify({ t: 'pooled-ready', pooled });
     for (const [pooled, kernel] of [...this.#pooled]) {
       if (!(await kernel.isOutdated()) || this.#pooled.get(pooled) !== kernel) continue;
       await this.stop(pooled);
-      this.#tell({ t: 'pooled-failed', pooled, message: 'packages were installed since' });
+      this.#notify({ t: 'pooled-failed', pooled, message: 'packages were installed since' });
     }
     await this.environments.refresh();
   }
@@ -157,7 +157,7 @@ export class Processes {
     try {
       const env = this.environments.variablesOf(spec);
       const kernel = await this.#prewarm(pooled, { spec, argv, env }, this.#user, (message) => {
-        if (this.#pooled.delete(pooled)) this.#tell({ t: 'pooled-failed', pooled, message });
+        if (this.#pooled.delete(pooled)) this.#notify({ t: 'pooled-failed', pooled, message });
       });
       // The process may have been cancelled while it was starting.
       if (!this.#starting.delete(pooled)) {
@@ -165,14 +165,14 @@ export class Processes {
         return;
       }
       this.#pooled.set(pooled, kernel);
-      this.#tell({ t: 'pooled-ready', pooled });
+      this.#notify({ t: 'pooled-ready', pooled });
     } catch (error) {
       this.#starting.delete(pooled);
       if (this.#closed.signal.aborted) return;
       // Prewarm for the default user next time, in case this user's account no longer exists.
       this.#user = OPERATOR;
       this.#log.warn({ err: error, pooled }, 'a pooled process did not start');
-      this.#tell({ t: 'pooled-failed', pooled, message: (error as Error).message });
+      this.#notify({ t: 'pooled-failed', pooled, message: (error as Error).message });
     }
   }
 

@@ -203,7 +203,7 @@ export interface Replica {
 /**
  * Sends a notice with its binary frames to the gateway. Buffers in order while the link is down.
  */
-export type Tell = (notice: AgentNotice, frames?: readonly Uint8Array[]) => void;
+export type Notify = (notice: AgentNotice, frames?: readonly Uint8Array[]) => void;
 
 /**
  * Flow control for outputs to the gateway: undefined to send now, or else a promise to wait for.

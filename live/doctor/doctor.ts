@@ -77,12 +77,12 @@ export const QUICK_CHECKS: readonly Check[] = [
 const CHECK_MS = 60_000;
 
 /**
- * The entry point of `nbos doctor`: runs the checks in order, and passes each finding to `tell` at
+ * The entry point of `nbos doctor`: runs the checks in order, and passes each finding to `notify` at
  * once. Skips a check if one that it depends on has found a problem.
  */
 export async function examine(
   subject: Subject,
-  tell: (finding: Finding) => void,
+  notify: (finding: Finding) => void,
   { checks = CHECKS, limitMs = CHECK_MS } = {},
 ): Promise<Finding[]> {
   const findings: Finding[] = [];
@@ -95,7 +95,7 @@ export async function examine(
       const finding = { check: check.name, ...told };
       findings.push(finding);
       if (told.level === 'problem') failed.add(check.name);
-      tell(finding);
+      notify(finding);
     };
     (await runCheck(() => check.run(subject, add), check.limitMs ?? limitMs)).forEach(add);
   }

@@ -32,9 +32,9 @@ export interface Check {
   applies(subject: Subject): boolean;
   /**
    * Runs the check. An error that it throws is reported as a problem. A long check passes its early
-   * results to `tell` instead of returning them.
+   * results to `notify` instead of returning them.
    */
-  run(subject: Subject, tell?: (told: Told) => void): Promise<Told[]>;
+  run(subject: Subject, notify?: (told: Told) => void): Promise<Told[]>;
 }
 
 export function ok(found: string): Told {

@@ -176,7 +176,7 @@ export class ControlPlane {
       isHeard: (host) => this.hosts.isHeard(host),
       isDraining: () => this.draining,
       onNamed: (kernel) => this.#witness.named?.(kernel),
-      tellLife: (kernel, event) => this.lifecycle.step(kernel, event),
+      notifyLifecycle: (kernel, event) => this.lifecycle.step(kernel, event),
     };
     const proposals = new Proposals(base);
     this.quotas = new Quotas({
@@ -320,8 +320,8 @@ export class ControlPlane {
     const isOpened = event.kind === 'session-opened' || event.kind === 'session-adopted';
     const user = isOpened ? this.table.bySession(event.session)?.meta.userId : undefined;
     if (user !== undefined) {
-      this.quotas.tellShare(user);
-      this.quotas.tellGpuLimits(user);
+      this.quotas.sendShare(user);
+      this.quotas.sendGpuLimits(user);
     }
     this.#driver.perform(event, effects);
     this.waiters.changed();

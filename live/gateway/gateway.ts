@@ -224,7 +224,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
         log.error(`${message}. ${hint}`);
       }
       controlPlane.hello(hello);
-      if (hello.grants !== undefined) links.tell(host, grants.environments());
+      if (hello.grants !== undefined) links.notify(host, grants.environments());
     },
     onNotice: (host, notice, frames) => {
       if (notice.t !== 'want-grant') controlPlane.notice(host, notice, frames);
@@ -233,7 +233,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
           const kernel = controlPlane.table.get(notice.wish.kernel ?? '');
           if (kernel !== undefined)
             controlPlane.lifecycle.step(kernel, { kind: 'granted', refusal: answer.refusal ?? '' });
-          links.tell(host, answer);
+          links.notify(host, answer);
         });
     },
     onHeard: (host) => controlPlane.hosts.heard(host),
@@ -337,9 +337,9 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     recovered: controlPlane.recovery.done,
     change: (now) => {
       for (const host of links.hosts())
-        if (controlPlane.hosts.get(host)?.hello?.grants) links.tell(host, grants.environments());
+        if (controlPlane.hosts.get(host)?.hello?.grants) links.notify(host, grants.environments());
       change(now, options, server, limits);
-      controlPlane.quotas.tellGpuLimits();
+      controlPlane.quotas.sendGpuLimits();
     },
     close: async (graceful) => {
       await workloads.close(graceful);

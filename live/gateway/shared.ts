@@ -32,7 +32,7 @@ export interface Shared {
    * Sends an event to the kernel's lifecycle state machine. Components that LifecycleRunner depends
    * on use this, because calling it directly would be a circular dependency.
    */
-  tellLife: (kernel: LiveKernel, event: LifeEvent) => void;
+  notifyLifecycle: (kernel: LiveKernel, event: LifeEvent) => void;
 }
 
 /** Lets a component's options declare which shared dependencies it uses. */

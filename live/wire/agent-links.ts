@@ -152,7 +152,7 @@ export class AgentLinks {
   /**
    * Sends a one-way message to a host. If the host is not connected, drops it and returns false.
    */
-  tell(host: string, notice: GatewayNotice, frames: readonly Uint8Array[] = []): boolean {
+  notify(host: string, notice: GatewayNotice, frames: readonly Uint8Array[] = []): boolean {
     return this.#send(host, notice, frames);
   }
 

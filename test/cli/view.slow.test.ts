@@ -46,7 +46,12 @@ test('a simulated run is shown as it was, to who has the address only', () =>
           .split('\n')
           .map((line) => JSON.parse(line));
       const told: FromWorker[] = [];
-      const follower = new Follower({ list, lines, now: () => 0, tell: (each) => told.push(each) });
+      const follower = new Follower({
+        list,
+        lines,
+        now: () => 0,
+        notify: (each) => told.push(each),
+      });
       const parts = await list();
       const last = parts.at(-1)!.name;
       follower.take(last, await lines(last));

@@ -118,7 +118,7 @@ export class Group {
     for (let ready = machine.node.ready(); ready !== undefined; ready = machine.node.ready()) {
       this.#send(ready.early);
       machine.storage.write(ready);
-      this.#tell(id, ready);
+      this.#notify(id, ready);
       this.#send(ready.messages);
       this.#install(machine, ready);
       for (const entry of ready.committed) {
@@ -144,7 +144,7 @@ export class Group {
     }
   }
 
-  #tell(id: MemberId, ready: Ready): void {
+  #notify(id: MemberId, ready: Ready): void {
     const { status, hardState, snapshot, entries, committed, reads, lostReads } = ready;
     if (status !== undefined) {
       const leader = status.leader === NOBODY ? '' : ` of ${status.leader}`;

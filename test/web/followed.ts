@@ -13,7 +13,7 @@ export async function followed(parts: readonly (PartInfo & { lines: PageLine[] }
     list: async () => parts,
     lines: async (name) => parts.find((part) => part.name === name)!.lines,
     now: () => 0,
-    tell: (message) => told.push(message),
+    notify: (message) => told.push(message),
   });
   follower.take(parts.at(-1)!.name, parts.at(-1)!.lines);
   follower.end();

@@ -34,7 +34,7 @@ function follow(lines: JournalLine[]) {
   const follower = new Follower({
     list: async () => [{ name: 'a', fromMs: EPOCH_MS }],
     lines: async () => lines,
-    tell: (message) => told.push(message),
+    notify: (message) => told.push(message),
     now: () => clock.now,
   });
   const tick = async (): Promise<View> => {

@@ -28,7 +28,7 @@ async function tried(
       list: async () => [],
       lines: async () => [],
       now: () => 0,
-      tell: ({ answer, chart }) => {
+      notify: ({ answer, chart }) => {
         real = chart ?? real;
         if (answer !== undefined) resolve(answer);
       },

@@ -18,7 +18,7 @@ const LONGEST_SHOWN = 160;
 export async function detectFormat(path: string, jsonList = ''): Promise<TraceFormat> {
   const importers = TRACE_FORMATS.map((format) => IMPORTERS[format]);
   if (kindOf(path) === 'folder') {
-    const found = importers.find(({ tellingFile: name }) => {
+    const found = importers.find(({ markerFile: name }) => {
       if (name === undefined) return false;
       return existsSync(join(path, name)) || existsSync(join(path, `${name}.gz`));
     });
@@ -31,7 +31,7 @@ export async function detectFormat(path: string, jsonList = ''): Promise<TraceFo
   const header = widest(head.headers);
   if (header === undefined)
     throw new NbosError('trace-empty', `${path} is empty`, 'Get the file again.');
-  const found = importers.find(({ tells }) => tells?.(head));
+  const found = importers.find(({ recognizes }) => recognizes?.(head));
   if (found !== undefined) return found.format;
   const names = header.names.join(', ');
   const shown = names.length > LONGEST_SHOWN ? `${names.slice(0, LONGEST_SHOWN)}…` : names;

@@ -41,9 +41,9 @@ export interface Importer<F extends TraceFormat = TraceFormat> {
   /** true if the trace must not be named after its file or folder, which may name a person */
   readonly isAnonymous?: boolean;
   /** for format detection: the name of a file whose presence marks a folder as this format */
-  readonly tellingFile?: string;
+  readonly markerFile?: string;
   /** for format detection: returns true if the first lines of a file match this format */
-  readonly tells?: (head: Head) => boolean;
+  readonly recognizes?: (head: Head) => boolean;
   /**
    * Streams the source into a trace.
    * @throws NbosError that names file, row and column

@@ -248,6 +248,6 @@ function isEventLog({ headers: [header] }: Head): boolean {
 export const jupyterhub: Importer = {
   format: 'jupyterhub',
   title: "JupyterHub's event log, alone or with --gpu-metrics",
-  tells: isEventLog,
+  recognizes: isEventLog,
   read,
 };

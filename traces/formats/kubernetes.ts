@@ -178,6 +178,6 @@ async function read(context: ImportContext): Promise<Imported> {
 export const kubernetes: Importer = {
   format: 'kubernetes',
   title: PODS.title,
-  tells: isPodList,
+  recognizes: isPodList,
   read,
 };

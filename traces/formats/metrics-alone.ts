@@ -73,7 +73,7 @@ export function readWithoutLog(context: ImportContext, labels: string): Promise<
 export const dcgm: Importer = {
   format: 'dcgm',
   title: "DCGM's metrics from Prometheus, without a log",
-  tells: ({ headers: [header] }) =>
+  recognizes: ({ headers: [header] }) =>
     header?.list === 'data.result' || header?.names.includes('data.resultType') === true,
   read,
 };

@@ -261,6 +261,6 @@ function isGiven(row: TableRow, c: number): boolean {
 export const native: Importer = {
   format: 'native',
   title: 'a folder with trace.json, sessions.csv and cells.csv',
-  tellingFile: HEADER_FILE,
+  markerFile: HEADER_FILE,
   read,
 };

@@ -110,6 +110,6 @@ async function read(context: ImportContext): Promise<Imported> {
 export const pbs: Importer = {
   format: 'pbs',
   title: JOBS.title,
-  tells: ({ text }) => RECORD.test(text.trimStart()),
+  recognizes: ({ text }) => RECORD.test(text.trimStart()),
   read,
 };

@@ -137,6 +137,6 @@ function isJobLog({ headers }: Head): boolean {
 /** The importer for Microsoft's Philly trace, as CSV or as the original JSON job log. */
 export const philly: Importer = {
   ...table,
-  tells: (head) => isJobLog(head) || table.tells!(head),
+  recognizes: (head) => isJobLog(head) || table.recognizes!(head),
   read,
 };

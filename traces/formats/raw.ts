@@ -154,6 +154,6 @@ function addPod(builder: TraceBuilder, options: ImportOptions, pod: Pod): void {
 export const raw: Importer = {
   format: 'raw',
   title: 'a folder of utilisation samples: gpu.csv, cpu.csv, memory.csv',
-  tellingFile: GPU_FILE,
+  markerFile: GPU_FILE,
   read,
 };

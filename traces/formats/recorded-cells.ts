@@ -90,6 +90,6 @@ async function read(context: ImportContext): Promise<Imported> {
 export const recorder: Importer = {
   format: 'recorder',
   title: 'the logs of nbos trace recorder',
-  tells: ({ headers: [header] }) => header?.names.includes(COLUMNS[0]!) === true,
+  recognizes: ({ headers: [header] }) => header?.names.includes(COLUMNS[0]!) === true,
   read,
 };

@@ -116,8 +116,8 @@ async function readCells(
 export const run: Importer = {
   format: 'run',
   title: 'a run folder, or its cells.csv',
-  tells: ({ headers }) =>
+  recognizes: ({ headers }) =>
     headers.some(({ names }) => CELL_COLUMNS.every((name) => names.includes(name))),
-  tellingFile: RUN_FILE,
+  markerFile: RUN_FILE,
   read,
 };

@@ -206,6 +206,7 @@ function quantity(holder: Json, name: string, where: string, missing?: number, m
 export const template: Importer = {
   format: 'template',
   title: "NotebookOS' workload JSON, both dialects",
-  tells: ({ text, headers }) => text.trimStart().startsWith('{') || headers[0]?.list === 'sessions',
+  recognizes: ({ text, headers }) =>
+    text.trimStart().startsWith('{') || headers[0]?.list === 'sessions',
   read,
 };

@@ -11,7 +11,7 @@ import { tryOut } from './what-if.ts';
  * What the web worker provides to the Follower: journal access, a clock and a channel to the page.
  */
 export interface FollowerOptions extends JournalSource {
-  readonly tell: (message: FromWorker) => void;
+  readonly notify: (message: FromWorker) => void;
   /** Returns the current time on the browser's clock, in ms since the epoch. */
   readonly now: () => number;
 }
@@ -71,7 +71,7 @@ export class Follower {
         // be applied to the previous part's state.
         this.#live = undefined;
         this.#live = { name, part: line.t === 'start' ? repeatedPart(line) : recordedPart(line) };
-        this.#options.tell({ trouble: '' });
+        this.#options.notify({ trouble: '' });
       } else this.#step(line);
     const part = this.#live?.part;
     if (part === undefined) return;
@@ -89,7 +89,7 @@ export class Follower {
       // next file starts with a snapshot of the scheduler, from which the replay resumes.
       this.#live = undefined;
       const trouble = `The journal is inconsistent: ${error.message}. Updates will resume shortly.`;
-      this.#options.tell({ trouble });
+      this.#options.notify({ trouble });
     }
   }
 
@@ -104,7 +104,7 @@ export class Follower {
   end(): void {
     this.#isOver = true;
     this.#isCurrent = true;
-    this.#options.tell({ isOver: true });
+    this.#options.notify({ isOver: true });
   }
 
   /** Handles a heartbeat: it carries the gateway's clock, and means the stream has caught up. */
@@ -145,7 +145,7 @@ export class Follower {
     if (!isDue || now - this.#shownAt < VIEW_MS) return;
     this.#shownAt = now;
     const at = this.#nowOf(part) - part.epochMs;
-    this.#options.tell({ view: part.view({ at, isPast: false, chosen: this.#chosen }) });
+    this.#options.notify({ view: part.view({ at, isPast: false, chosen: this.#chosen }) });
   }
 
   /**
@@ -158,7 +158,7 @@ export class Follower {
     this.#shownAt = this.#options.now();
     try {
       const view = await this.#past.at(this.#moment, this.#chosen, epochMs);
-      if (view !== undefined && this.#moment !== -1) this.#options.tell({ view });
+      if (view !== undefined && this.#moment !== -1) this.#options.notify({ view });
     } finally {
       this.#isBuildingView = false;
     }
@@ -175,7 +175,7 @@ export class Follower {
     if (this.#live === undefined) return;
     const { stretches, fromMs, untilMs } = this.#shown(this.#live);
     const chart = linesOf(stretches, fromMs, untilMs);
-    this.#options.tell({ chart: { ...chart, isLoading: this.#isLoading || this.#isLacking } });
+    this.#options.notify({ chart: { ...chart, isLoading: this.#isLoading || this.#isLacking } });
   }
 
   /** All loaded chart data, and the time range to draw. */
@@ -202,7 +202,7 @@ export class Follower {
       await new Promise((resolve) => setTimeout(resolve));
       return this.#wanted === wanted;
     });
-    if (answer !== undefined) this.#options.tell({ answer });
+    if (answer !== undefined) this.#options.notify({ answer });
   }
 
   /** Fetches the journal parts that the chart's time span still lacks, newest first. */

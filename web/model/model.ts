@@ -35,7 +35,7 @@ export const answer = signal<WhatIfAnswer | undefined>(undefined);
  */
 export function startModel(): void {
   const worker = new Worker('web/worker.js', { type: 'module' });
-  const tell = (message: ToWorker): void => worker.postMessage(message);
+  const notify = (message: ToWorker): void => worker.postMessage(message);
   worker.onmessage = ({ data }: MessageEvent<FromWorker>) => {
     if (data.view !== undefined) view.value = data.view;
     if (data.trouble !== undefined) journalTrouble.value = data.trouble;
@@ -56,13 +56,13 @@ export function startModel(): void {
   };
   // Tell the worker when the tab is hidden, so that it closes its event stream from the gateway.
   // Browsers allow only a few connections per server.
-  document.addEventListener('visibilitychange', () => tell({ isHidden: document.hidden }));
-  effect(() => tell({ chosen: chosen.value }));
-  effect(() => tell({ moment: moment.value ?? -1 }));
-  effect(() => tell({ span: span.value }));
+  document.addEventListener('visibilitychange', () => notify({ isHidden: document.hidden }));
+  effect(() => notify({ chosen: chosen.value }));
+  effect(() => notify({ moment: moment.value ?? -1 }));
+  effect(() => notify({ span: span.value }));
   effect(() => {
     answer.value = undefined;
-    if (wanted.value !== undefined) tell({ wanted: wanted.value });
+    if (wanted.value !== undefined) notify({ wanted: wanted.value });
   });
 }
 

@@ -130,12 +130,12 @@ export class Replay {
     const { at } = event;
     const none = { at, host: -1, session: -1, cell: -1, gpuMillis: 0, detail: '' };
     if (event.kind === 'session-opened')
-      this.#tell({ ...none, kind: 'opened', session: event.session });
+      this.#notify({ ...none, kind: 'opened', session: event.session });
     else if (event.kind === 'session-closed') {
       this.#closedAt.set(event.session, at);
-      this.#tell({ ...none, kind: 'closed', session: event.session });
+      this.#notify({ ...none, kind: 'closed', session: event.session });
     } else if (event.kind === 'host-suspected' && event.on)
-      this.#tell({ ...none, kind: 'host-suspect', host: event.host });
+      this.#notify({ ...none, kind: 'host-suspect', host: event.host });
     // An indexed loop for speed: this runs for every event.
     for (let index = 0; index < effects.length; index++) this.#effect(effects[index]!, event);
   }
@@ -146,21 +146,21 @@ export class Replay {
       const { host, session, cell, gpuMillis } = effect;
       const detail =
         cause.kind === 'execution-adopted' && cause.session === session ? 'adopted' : '';
-      this.#tell({ at, kind: 'start', host, session, cell, gpuMillis, detail });
+      this.#notify({ at, kind: 'start', host, session, cell, gpuMillis, detail });
     } else if (effect.kind === 'reply') {
       const { execution, status, session, cell } = effect;
       this.cells.push(rowOf(execution, status, at, this.#refused.get(execution.id)));
       this.#refused.delete(execution.id);
       const { ranOn: host, need } = execution;
       const about = { host, session, cell, gpuMillis: need.gpuMillis };
-      this.#tell({ at, kind: 'reply', ...about, detail: status });
+      this.#notify({ at, kind: 'reply', ...about, detail: status });
     } else if (effect.kind === 'fact') this.#fact(effect, at);
   }
 
   #fact({ fact, host, session, cell, gpuMillis, detail }: Fact, at: number): void {
     const kind = FACTS[fact];
     if (kind === undefined) return;
-    this.#tell({ at, kind, host, session, cell, gpuMillis, detail });
+    this.#notify({ at, kind, host, session, cell, gpuMillis, detail });
     if (kind !== 'wait') return;
     const { state } = this.core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
@@ -168,7 +168,7 @@ export class Replay {
       this.#refused.set(execution.id, refusedBy(state, execution));
   }
 
-  #tell(happening: RawHappening): void {
+  #notify(happening: RawHappening): void {
     if (this.happenings.push(happening) < 2 * KEPT_HAPPENINGS) return;
     this.happenings = this.happenings.slice(KEPT_HAPPENINGS);
     this.forgotten += KEPT_HAPPENINGS;

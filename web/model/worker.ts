@@ -19,7 +19,7 @@ const SILENT_MS = 25_000;
 const AGAIN_MS = 2_000;
 
 const page = self as unknown as Surroundings;
-const tell = (message: FromWorker): void => page.postMessage(message);
+const notify = (message: FromWorker): void => page.postMessage(message);
 
 async function asked(path: string): Promise<Response> {
   const response = await fetch(`../nbos/${path}`).catch(() => undefined);
@@ -43,7 +43,7 @@ const follower = new Follower({
     // Parsing one array is faster than parsing each line.
     return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as PageLine[];
   },
-  tell,
+  notify,
   now: () => Date.now(),
 });
 
@@ -57,7 +57,7 @@ function connect(): void {
   const from = position === '' ? '' : `?from=${position}`;
   stream = new EventSource(`../nbos/stream${from}`);
   stream.onopen = () => {
-    tell({ trouble: '' });
+    notify({ trouble: '' });
     // Retry a request for a past moment that may have failed while disconnected.
     follower.asked({});
   };
@@ -76,7 +76,7 @@ function connect(): void {
     follower.end();
   });
   stream.onerror = () => {
-    tell({ trouble: 'The gateway is not responding. This page will reconnect.' });
+    notify({ trouble: 'The gateway is not responding. This page will reconnect.' });
     // EventSource reconnects by itself, except after an HTTP error.
     if (stream?.readyState === EventSource.CLOSED) void refused();
   };
@@ -90,7 +90,7 @@ async function refused(): Promise<void> {
     // A proxy in front of the gateway may send an error that is not JSON.
     const { message = `The gateway returned an error (${response.status})`, reason = '' } =
       (await response.json().catch(() => ({}))) as { message?: string; reason?: string };
-    tell({ trouble: `${message}. ${reason}` });
+    notify({ trouble: `${message}. ${reason}` });
   }
   leave.abort();
   setTimeout(() => stream?.readyState === EventSource.CLOSED && connect(), AGAIN_MS);
@@ -130,13 +130,13 @@ async function take(part: string, data: string): Promise<void> {
         await learn(line.policy);
         const isRestarted = epochMs !== 0 && epochMs !== line.epochMs;
         if (isRestarted && code !== undefined && ((await ownCode()) ?? code) !== code)
-          tell({ isOutdated: true });
+          notify({ isOutdated: true });
         epochMs = line.epochMs;
       }
     follower.take(part, lines);
   } catch (error) {
     const isOutdated = error instanceof NbosError && error.code === 'format-version';
-    tell({ trouble: sentence(error), isOutdated });
+    notify({ trouble: sentence(error), isOutdated });
   }
 }
 
@@ -158,5 +158,5 @@ connect();
 setInterval(() => {
   if (stream === undefined) return;
   if (Date.now() - heardAt > SILENT_MS) connect();
-  void follower.tick().catch((error) => tell({ trouble: sentence(error) }));
+  void follower.tick().catch((error) => notify({ trouble: sentence(error) }));
 }, TICK_MS);

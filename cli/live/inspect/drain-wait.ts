@@ -54,7 +54,7 @@ export async function untilSafeToStop(
   status: () => Promise<Pick<SystemStatus, 'kernels'>>,
   host: string,
   limitMs: number,
-  tell: (text: string) => void,
+  notify: (text: string) => void,
 ): Promise<void> {
   const deadline = performance.now() + limitMs;
   let told = '';
@@ -70,7 +70,7 @@ export async function untilSafeToStop(
         `${quiet === 0 ? 'Run this command again to wait longer' : SAVE_FIRST}. ` +
           `The host stays out of service until you run nbos hosts enable ${host}.`,
       );
-    if (quiet === 0 && text !== told) tell(`waiting: ${(told = text)}`);
+    if (quiet === 0 && text !== told) notify(`waiting: ${(told = text)}`);
   }
 }
 

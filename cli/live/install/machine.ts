@@ -20,17 +20,17 @@ export class Machine {
   readonly isDryRun: boolean;
   /** A file in the format of `sha256sum`, with the files as they were written here. */
   readonly #checksums: string;
-  readonly #tell: (text: string) => void;
+  readonly #notify: (text: string) => void;
 
-  constructor(checksums: string, isDryRun: boolean, tell: (text: string) => void) {
+  constructor(checksums: string, isDryRun: boolean, notify: (text: string) => void) {
     this.#checksums = checksums;
     this.isDryRun = isDryRun;
-    this.#tell = tell;
+    this.#notify = notify;
   }
 
   /** @throws NbosError child-failed, with `hint` as its advice */
   run(words: readonly string[], hint = 'Correct that, and run this command again.'): void {
-    this.#tell(`${this.isDryRun ? 'would run' : 'running'}: ${words.join(' ')}`);
+    this.#notify(`${this.isDryRun ? 'would run' : 'running'}: ${words.join(' ')}`);
     if (this.isDryRun) return;
     const options = { cwd: '/', encoding: 'utf8', timeout: COMMAND_MS } as const;
     const { status, error, stdout, stderr } = spawnSync(words[0]!, words.slice(1), options);
@@ -47,11 +47,11 @@ export class Machine {
   /** Writes a file, unless it has that text or `isChanged`. Returns whether it was written. */
   async write(path: string, text: string): Promise<boolean> {
     if (this.isChanged(path)) {
-      this.#tell(`keeping ${path}, which has your changes`);
+      this.#notify(`keeping ${path}, which has your changes`);
       return false;
     }
     if (existsSync(path) && readFileSync(path, 'utf8') === text) return false;
-    this.#tell(this.isDryRun ? `would write ${path}:\n${text}` : `writing ${path}`);
+    this.#notify(this.isDryRun ? `would write ${path}:\n${text}` : `writing ${path}`);
     if (this.isDryRun) return true;
     // List both versions meanwhile, so that an interrupted run does not look like a change.
     const line = lineOf(path, text);

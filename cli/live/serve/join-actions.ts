@@ -274,13 +274,13 @@ async function ownAddress({ host, port }: HostPort): Promise<string> {
 /** Waits for the gateway to accept this host, and prints troubleshooting hints meanwhile. */
 class Acceptance {
   readonly done: Promise<void>;
-  readonly #tell: (text: string) => void;
+  readonly #notify: (text: string) => void;
   #timer: NodeJS.Timeout;
   #resolve: () => void = () => undefined;
   #why = '';
 
   constructor(output: Arguments, gateway: string, keysFile: string) {
-    this.#tell = (text) => printNote(output, text);
+    this.#notify = (text) => printNote(output, text);
     this.done = new Promise((resolve) => {
       this.#resolve = resolve;
     });
@@ -289,7 +289,7 @@ class Acceptance {
       `that its port is open to this machine, and that ${keysFile} comes from nbos keys of that ` +
       "gateway's data directory: with keys of another it does not answer";
     const remind = (): void => {
-      this.#tell(text);
+      this.#notify(text);
       this.#timer = setTimeout(remind, QUIET_AGAIN_MS);
     };
     this.#timer = setTimeout(remind, QUIET_MS);
@@ -305,7 +305,7 @@ class Acceptance {
   refused(why: string): void {
     if (why === this.#why) return;
     this.#why = why;
-    this.#tell(
+    this.#notify(
       `key-invalid: the gateway refuses this host: ${why}. To renew its keys, run ` +
         "nbos keys --hosts ID --renew --data DIR with the gateway's data directory, and copy them here; retrying",
     );

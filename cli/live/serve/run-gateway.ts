@@ -307,7 +307,7 @@ async function staying(
   // Check the workspace's permissions only for local hosts. Remote hosts run this check themselves.
   if (docker !== undefined && joins === undefined && !own) checkWorkspace(docker, workspace, log);
   if (!leavesRoot(cluster)) {
-    if (joins !== undefined) await tellUnwritable(workspace, workspace, log);
+    if (joins !== undefined) await warnIfUnwritable(workspace, workspace, log);
     return { reached: { data, workspace }, write: (now: ClusterFile) => writeCluster(data, now) };
   }
   const write = holdCluster(data);
@@ -320,7 +320,7 @@ async function staying(
         `the gateway runs as user ${process.getuid?.()}, who may not read ${path}: changes of ` +
           'that file need a restart',
       );
-  if (joins !== undefined && !own) await tellUnwritable(workspace, reached.workspace, log);
+  if (joins !== undefined && !own) await warnIfUnwritable(workspace, reached.workspace, log);
   return { reached, write };
 }
 
@@ -328,7 +328,7 @@ async function staying(
  * Logs an error if the gateway may not write to the workspace, because clients then cannot save
  * files. A missing workspace is not reported: it may exist only on the hosts.
  */
-async function tellUnwritable(workspace: string, reached: string, log: Logger): Promise<void> {
+async function warnIfUnwritable(workspace: string, reached: string, log: Logger): Promise<void> {
   const refusal = await access(reached, constants.W_OK).catch((error) => error);
   if (refusal?.code !== 'EACCES') return;
   const user = `${process.getuid?.()}:${process.getgid?.()}`;
@@ -358,7 +358,7 @@ function leadershipOf(
   const cluster = pod ? clusterOf(process.env, 'NBOS_POD') : undefined;
   const leadership: Leadership = new Leadership({
     ...{ ...second, data, followMs, log },
-    tell: (text) => printNote(given, text),
+    notify: (text) => printNote(given, text),
     onLead: () => {
       if (!pod || cluster === undefined) return;
       const labelled = labelLeadingPod({ pod, cluster, leads: () => leadership.leads, log });

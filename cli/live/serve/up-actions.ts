@@ -37,7 +37,7 @@ const RESTART_MS = 1_000;
 const MAX_RESTART_MS = 30_000;
 
 /** Waits for the hosts of the gateway at this address, and then prints the start-up text. */
-type TellReady = (address: Address, text: string) => Promise<void>;
+type NotifyReady = (address: Address, text: string) => Promise<void>;
 
 /** `nbos up`: runs a gateway and its hosts on this machine until Ctrl-C. */
 export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void> {
@@ -74,7 +74,7 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
   };
   const forget = clusterUndo(data);
   let isReady = false;
-  const ready: TellReady = async ({ url, token }, text) => {
+  const ready: NotifyReady = async ({ url, token }, text) => {
     const hosts = await untilHostsUp(
       new AdminClient({ url, token }),
       ownHosts(data, knownCluster(data)).map(({ host }) => host.id),
@@ -82,7 +82,7 @@ export async function serveAll(typed: Arguments, load: LoadPolicy): Promise<void
     const off = await featuresOff(hosts, knownCluster(data), data);
     isReady = true;
     if (start.config === SITE_FILE) startDoctorRounds(SITE_FILE, data);
-    tellReady(given, url, [text, ...off].join('\n'));
+    notifyReady(given, url, [text, ...off].join('\n'));
   };
   try {
     const docker = describedDocker(start, readCluster(data)?.docker);
@@ -112,7 +112,11 @@ function refuseCommand(data: string): void {
   );
 }
 
-async function serveTogether(given: Arguments, load: LoadPolicy, ready: TellReady): Promise<void> {
+async function serveTogether(
+  given: Arguments,
+  load: LoadPolicy,
+  ready: NotifyReady,
+): Promise<void> {
   // Imported lazily, because `nbos up --split` runs the gateway in a child process and does not
   // need the gateway's code itself.
   const { runGateway } = await import('./run-gateway.ts');
@@ -133,7 +137,7 @@ async function serveTogether(given: Arguments, load: LoadPolicy, ready: TellRead
 }
 
 /** Runs the gateway as a child process. Hosts are children too with --split, else in-process. */
-async function serveSplit(given: Arguments, load: LoadPolicy, ready: TellReady): Promise<void> {
+async function serveSplit(given: Arguments, load: LoadPolicy, ready: NotifyReady): Promise<void> {
   const data = dataFolder(textOf(given, 'data'));
   const children: Child[] = [];
   let agents: Agent[] = [];
@@ -156,7 +160,7 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: TellReady):
     const { replicas } = config;
     await ready({ url, token }, connectText({ url, token, cluster, replicas, data }));
     const restarts = isSet(given, 'restart-gateway');
-    for (const each of children.slice(Number(restarts))) tellOfEnd(given, each, data);
+    for (const each of children.slice(Number(restarts))) notifyExit(given, each, data);
     if (restarts) children[0] = await keepRestarting(child, words);
     await untilInterrupted();
   } finally {
@@ -195,14 +199,14 @@ async function agentsHere(data: string, cluster: ClusterFile, nearby?: Nearby): 
   );
 }
 
-function tellReady(given: Arguments, url: string, text: string): void {
+function notifyReady(given: Arguments, url: string, text: string): void {
   if (interruption.signal.aborted) return;
   process.stdout.write(`ready ${url}\n`);
   if (!isSet(given, 'quiet')) process.stdout.write(`${text}\n`);
 }
 
 /** Reports a child's exit and the command that restarts it. */
-function tellOfEnd(given: Arguments, { name, pid, ended }: Child, data: string): void {
+function notifyExit(given: Arguments, { name, pid, ended }: Child, data: string): void {
   const host = /^host (.*)$/.exec(name)?.[1];
   const again =
     host === undefined ? `nbos gateway --data ${data}` : `nbos agent --host ${host} --data ${data}`;

@@ -54,7 +54,7 @@ export class ContainerOutput {
   stop(): void {
     this.#stopping.abort();
     this.#stream?.destroy();
-    this.#tellRest();
+    this.#sendRest();
   }
 
   async #follow(): Promise<void> {
@@ -112,14 +112,14 @@ export class ContainerOutput {
   #renew(): void {
     const now = performance.now();
     if (now < this.#windowEnd) return;
-    this.#tellRest();
+    this.#sendRest();
     this.#windowEnd = now + this.#limits.windowMs;
     this.#lines = 0;
     this.#bytes = 0;
   }
 
   /** Logs how many output lines were dropped, when a rate limit period or the container ends. */
-  #tellRest(): void {
+  #sendRest(): void {
     const lines = this.#lines - this.#limits.lines;
     const isFull = this.#bytes > this.#limits.bytes;
     this.#lines = 0;

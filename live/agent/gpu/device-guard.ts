@@ -129,7 +129,7 @@ export class DeviceGuard {
         return mustWait(ids[0], asked.claim) ? 'busy' : gpus.take(kernel, cell, ids, asked);
       },
       isShared: () => shared.leaseOf(kernel) !== undefined,
-      isMetered: () => this.#meter.tellsProcesses,
+      isMetered: () => this.#meter.listsProcesses,
       isDriverFailing: () => this.#meter.isFailing,
       limitMb: () => shared.limitMb(kernel),
       neighboursMb: () => shared.neighboursMb(kernel),

@@ -227,21 +227,22 @@ export class HostGpuAccess implements GpuAccess {
       ask('--query-compute-apps=gpu_uuid,pid,used_gpu_memory'),
     ]);
     this.#hidesMemory ||= programs.some(([, , mb]) => mb?.includes('N/A'));
-    const canTell = !this.#hidesMemory && this.#nodes.length > 0 && !(await this.#hasForeignPids());
-    const trees = canTell && programs.length > 0 ? await this.#processesOf(containers) : [];
+    const canDetect =
+      !this.#hidesMemory && this.#nodes.length > 0 && !(await this.#hasForeignPids());
+    const trees = canDetect && programs.length > 0 ? await this.#processesOf(containers) : [];
     return this.uuids.map((uuid) => {
       const [, listedFree, mode = ''] = gpus.find(([each]) => each === uuid) ?? [];
       const free = this.isUnified ? Math.floor(freemem() / 2 ** 20) : listedFree;
       const heldMb = new Map<string, number>();
       let foreignMb = 0;
-      for (const [, pid, text] of programs.filter(([each]) => canTell && each === uuid)) {
+      for (const [, pid, text] of programs.filter(([each]) => canDetect && each === uuid)) {
         const mb = Number(text) || 0;
         const owner = containers[trees.findIndex((pids) => pids.includes(Number(pid)))];
         if (owner === undefined) foreignMb += mb;
         else heldMb.set(owner.id, (heldMb.get(owner.id) ?? 0) + mb);
       }
       return {
-        heldMb: canTell && Number(free) >= 0 ? heldMb : undefined,
+        heldMb: canDetect && Number(free) >= 0 ? heldMb : undefined,
         foreignMb,
         freeMb: Number(free) || 0,
         isExclusive: /Exclusive|Prohibited/i.test(mode),

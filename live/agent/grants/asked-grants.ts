@@ -19,7 +19,7 @@ interface Question {
  * can start meanwhile anyway.
  */
 export class AskedGrants {
-  readonly #tell: (notice: AgentNotice) => void;
+  readonly #notify: (notice: AgentNotice) => void;
   readonly #open = new Map<number, Question>();
   /**
    * Whether the gateway answers requests for a process's account, environment and secrets.
@@ -33,9 +33,9 @@ export class AskedGrants {
   #ids = Date.now();
   readonly #timer = new Periodic(AGAIN_MS, () => this.#askAll()).unref();
 
-  /** `tell` sends a message to the gateway. It must not buffer, because this class retries. */
-  constructor(tell: (notice: AgentNotice) => void) {
-    this.#tell = tell;
+  /** `notify` sends a message to the gateway. It must not buffer, because this class retries. */
+  constructor(notify: (notice: AgentNotice) => void) {
+    this.#notify = notify;
   }
 
   /**
@@ -64,7 +64,7 @@ export class AskedGrants {
 
   #ask(id: number, { wish, settle }: Question): void {
     if (this.#isGiven === false) settle({});
-    else if (this.#isGiven) this.#tell({ t: 'want-grant', id, wish });
+    else if (this.#isGiven) this.#notify({ t: 'want-grant', id, wish });
   }
 
   #askAll(): void {

@@ -11,7 +11,7 @@ const MAX_MS = 5_000;
  * themselves lazily. Standbys can then load them before the cell ends. Returns a function that
  * stops the polling.
  */
-export function tellLoaded(
+export function notifyLoaded(
   kernel: BareKernel,
   exchange: StateExchange,
   events: KernelEvents,

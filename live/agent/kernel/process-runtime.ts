@@ -29,7 +29,7 @@ import { HelperCuda, type KernelCuda } from './cuda.ts';
 import { gpuStatement } from './environment/gpu-statement.ts';
 import { helperSource } from './injection.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
-import { tellLoaded } from './loaded-ahead.ts';
+import { notifyLoaded } from './loaded-ahead.ts';
 import type { KernelPlace, Log } from './place.ts';
 import { removeTree } from './remove-tree.ts';
 import { RoomChannel } from './room/channel.ts';
@@ -301,7 +301,7 @@ export class ProcessRuntime implements KernelRuntime {
     const running = this.#running!;
     ended.catch(() => undefined);
     const events = this.#options.events;
-    const stopTelling = this.#helper && tellLoaded(kernel, this.#exchange!, events);
+    const stopNotifying = this.#helper && notifyLoaded(kernel, this.#exchange!, events);
     try {
       const asked = this.#helper ? this.#exchange?.askedOf(cell, record) : undefined;
       const mayAnnounce = this.#skipsAnnouncement && !this.#mayBeBusy;
@@ -317,13 +317,13 @@ export class ProcessRuntime implements KernelRuntime {
       const { reply, text } = splitReply(running.reply!, this.#limits.recordBytes);
       const picked = await this.#pick(record, text);
       this.#mayBeBusy ||= picked.delta?.pinned.length !== 0;
-      this.#tellUnsaved(cell, header, picked.delta, picked.helperError);
+      this.#notifyUnsaved(cell, header, picked.delta, picked.helperError);
       const pickedAt = performance.now();
       const captureMs = picked.captureMs + pickedAt - repliedAt;
       this.#exits = this.#options.meta.language === 'python' && asksToExit(reply);
       return { ...picked, reply, runMs: pickedAt - startedAt, captureMs, exits: this.#exits };
     } finally {
-      if (stopTelling) stopTelling();
+      if (stopNotifying) stopNotifying();
       clearTimeout(running.timer);
       this.#running = undefined;
     }
@@ -333,26 +333,31 @@ export class ProcessRuntime implements KernelRuntime {
   #showGpus(kernel: BareKernel, { devices }: CellRun, header: Uint8Array): void {
     if (devices.join() === this.#shownGpus) return;
     this.#shownGpus = devices.join();
-    const tell = (): void => {
+    const notify = (): void => {
       if (devices.every((number, at) => number === at)) return;
       const text = `NotebookOS: CUDA_VISIBLE_DEVICES cannot be set in this kernel. Use only GPU ${devices.join(', ')}, as nvidia-smi numbers them.\n`;
       this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
     };
     const code = gpuStatement(kernel.language, devices);
-    if (code === undefined) tell();
+    if (code === undefined) notify();
     else
       kernel.runSilently(code).then(
         ({ status }) => {
           if (status === 'ok') return;
           this.#shownGpus = undefined;
-          if (status === 'error') tell();
+          if (status === 'error') notify();
         },
         // A busy kernel still runs the code before the cell, and the cell reports a dead one.
         () => undefined,
       );
   }
 
-  #tellUnsaved({ request }: CellRun, header: Uint8Array, delta: Delta | null, error: string): void {
+  #notifyUnsaved(
+    { request }: CellRun,
+    header: Uint8Array,
+    delta: Delta | null,
+    error: string,
+  ): void {
     if (parseObject(bytesOf(request.content))?.['silent']) return;
     const text = this.#unsavedNotes.after(delta, error);
     if (text !== '') this.#options.events.message('iopub', streamNote(text, header, 'nbos'));

@@ -97,7 +97,7 @@ export class GatewayLink {
    * Sends the gateway a message without blocking. Messages without binary frames are batched per
    * event loop iteration.
    */
-  tell(notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
+  notify(notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
     if (notice.t === 'agent-beat') this.window.heartbeat();
     if (frames.length === 0) {
       // Flush only after all pending microtasks (hence nextTick inside a microtask), so that an

@@ -109,7 +109,7 @@ export class Decider {
           const delta = isFull && mayPostpone() && changes.postponeRefused(own, start.count);
           if (!delta) throw error;
           whole = { n: 0, delta };
-          this.#tellFull(error);
+          this.#notifyDiskFull(error);
         }
       });
     const { cell, attempt, epoch } = start;
@@ -128,7 +128,7 @@ export class Decider {
   }
 
   /** Says once, under the running cell, that a full disk keeps its changes from being saved. */
-  #tellFull({ message }: NbosError): void {
+  #notifyDiskFull({ message }: NbosError): void {
     if (this.#hasToldFull) return;
     this.#hasToldFull = true;
     const { kernel, table, outputs } = this.#deps;

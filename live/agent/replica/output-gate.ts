@@ -3,7 +3,7 @@ import { readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
 import { framesOf } from '../../wire/codec.ts';
-import type { Room, Tell } from '../ports.ts';
+import type { Notify, Room } from '../ports.ts';
 import type { Logger } from '../raft/options.ts';
 import type { Numbered, ReplicaOutputs } from './options.ts';
 
@@ -14,7 +14,7 @@ export interface OutputGateDependencies {
   readonly kernel: string;
   readonly member: number;
   readonly outputs: ReplicaOutputs;
-  readonly tell: Tell;
+  readonly notify: Notify;
   readonly room: Room;
   readonly log: Logger;
 }
@@ -66,7 +66,7 @@ export class OutputGate {
     const output = outputs.add(known.cell, known.attempt, message);
     if (known === this.#latest) this.#lastOfCell = output.seq;
     if (this.#catchingUp !== undefined) return;
-    if (room() === undefined) this.#tell(output);
+    if (room() === undefined) this.#notify(output);
     else inBackground(log, 'outputs were not sent', this.sendFrom(output.after + 1), { kernel });
   }
 
@@ -78,9 +78,9 @@ export class OutputGate {
     return this.#parentCell;
   }
 
-  #tell({ message, ...numbers }: Numbered): void {
-    const { kernel, member, tell } = this.#deps;
-    tell({ t: 'output', kernel, member, ...numbers }, framesOf(message));
+  #notify({ message, ...numbers }: Numbered): void {
+    const { kernel, member, notify } = this.#deps;
+    notify({ t: 'output', kernel, member, ...numbers }, framesOf(message));
   }
 
   /** Sends the outputs from number `from` on, including those that arrive meanwhile. */
@@ -101,7 +101,7 @@ export class OutputGate {
         if (from !== this.#from) continue;
         for (const output of batch) {
           this.#from = output.seq + 1;
-          this.#tell(output);
+          this.#notify(output);
         }
       } while (outputs.has(this.#from));
     } finally {

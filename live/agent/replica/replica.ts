@@ -42,12 +42,12 @@ import { Backlog } from './backlog.ts';
 import { Changes } from './changes.ts';
 import { Decider } from './decider.ts';
 import { keepLastCopy } from './last-copy.ts';
+import { Notifier } from './notifier.ts';
 import type { ReplicaOptions } from './options.ts';
 import { OutputGate } from './output-gate.ts';
 import { Reporter } from './report.ts';
 import { ReplicaSaving } from './saving.ts';
 import { KernelTable } from './state-table.ts';
-import { Teller } from './teller.ts';
 import { Ticks } from './ticks.ts';
 import { Verifier } from './verifier.ts';
 
@@ -83,7 +83,7 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #saving: ReplicaSaving;
   readonly #reporter: Reporter;
   readonly #ticks: Ticks;
-  readonly #teller: Teller;
+  readonly #notifier: Notifier;
   readonly #faults: Cell['fault'][] = [];
   readonly #prompt = new OpenPrompt();
   #dead = false;
@@ -97,7 +97,7 @@ export class KernelReplica implements Replica, GroupMachine {
   #lastRunIn = 0;
 
   constructor(options: ReplicaOptions, found: FoundGroup) {
-    const { kernel, blobs, limits, now, log, tell, devices, outputs, peers, saver } = options;
+    const { kernel, blobs, limits, now, log, notify, devices, outputs, peers, saver } = options;
     this.#options = options;
     this.kernel = kernel;
     this.#meta = found.identity.meta;
@@ -107,7 +107,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { process } = this.#supervisor;
     const group = new Group({ ...options, limits: limits.group }, this, found);
     const ticks = new Ticks(now);
-    this.#teller = new Teller({ group, peers, tell, now });
+    this.#notifier = new Notifier({ group, peers, notify, now });
     const deps = { kernel, table, process, group, limits, log, now, ticks };
     this.#table = table;
     this.#process = process;
@@ -132,16 +132,23 @@ export class KernelReplica implements Replica, GroupMachine {
             };
             return options.makeRuntime(table.log.meta!, niced, false, { ...events, died }, true);
           },
-          tell: () => undefined,
+          notify: () => undefined,
         }),
-      onChange: () => this.#dead || this.#reporter.tellState(),
+      onChange: () => this.#dead || this.#reporter.sendState(),
     });
     this.#verifier = verifier;
     this.#backlog = new Backlog({ ...deps, devices, verifier, changes: this.#changes });
     this.#decider = new Decider({ ...deps, peers, changes: this.#changes, outputs: this.#outputs });
     const saving = new ReplicaSaving({ ...deps, saver, blobs, changes: this.#changes });
     this.#saving = saving;
-    const reported = { meta: this.#meta, changes: this.#changes, saving, verifier, outputs, tell };
+    const reported = {
+      meta: this.#meta,
+      changes: this.#changes,
+      saving,
+      verifier,
+      outputs,
+      notify,
+    };
     this.#reporter = new Reporter({ ...deps, ...reported });
   }
 
@@ -182,7 +189,7 @@ export class KernelReplica implements Replica, GroupMachine {
               allocationFailed: (mb, signal) => this.#supervisor.makeRoom(mb, signal),
             }),
         }),
-      tell: (event) => this.#hear(event),
+      notify: (event) => this.#hear(event),
       conclude: (start, outcome) => {
         // Defer the proposal: this may run while a log entry is applied, when proposing is not
         // safe.
@@ -228,7 +235,7 @@ export class KernelReplica implements Replica, GroupMachine {
 
   #hear(event: ProcessEvent): void {
     const { kernel, member } = this;
-    const { tell } = this.#options;
+    const { notify } = this.#options;
     switch (event.type) {
       case 'message':
         this.#fromKernel(event.channel, event.message);
@@ -237,16 +244,16 @@ export class KernelReplica implements Replica, GroupMachine {
         this.#changes.found(event.delta);
         break;
       case 'ready':
-        tell({ t: 'replica-ready', kernel, member, pid: this.#process.pid });
-        this.#reporter.tellState();
+        notify({ t: 'replica-ready', kernel, member, pid: this.#process.pid });
+        this.#reporter.sendState();
         break;
       case 'died':
         this.#backlog.died(event.exit);
-        tell({ t: 'process-died', kernel, member, exit: event.exit });
+        notify({ t: 'process-died', kernel, member, exit: event.exit });
         break;
       case 'failed': {
         const { code, message } = event.error;
-        tell({ t: 'replica-failed', kernel, member, code, message });
+        notify({ t: 'replica-failed', kernel, member, code, message });
         break;
       }
     }
@@ -260,7 +267,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { kernel, member } = this;
     if (channel === 'stdin') this.#prompt.open(message);
     if (channel !== 'iopub')
-      this.#options.tell({ t: 'from-kernel', kernel, member, channel }, framesOf(message));
+      this.#options.notify({ t: 'from-kernel', kernel, member, channel }, framesOf(message));
     else if (this.#isExecutor || this.#addressed) this.#outputs.add(message);
   }
 
@@ -270,7 +277,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const applied = this.#log.apply(index, entry);
     const { notice, changed } = applied;
     if (entry.type !== 'state' && entry.type !== 'saved')
-      this.#teller.applied({ t: 'applied', kernel, member, index, entry: notice });
+      this.#notifier.applied({ t: 'applied', kernel, member, index, entry: notice });
     if (changed) this.#follow(applied, former);
     const isNew = entry.type === 'annotate' && index > this.#group.lastAtOpen;
     if (isNew && this.#log.meta?.cwd !== formerCwd) this.#onFolderRenamed();
@@ -295,7 +302,7 @@ export class KernelReplica implements Replica, GroupMachine {
       case 'yield': {
         const { cell, attempt, gpus, why = '' } = entry;
         this.#supervisor.send({ kind: 'cell-decided', isCommitted: false });
-        this.#options.tell({
+        this.#options.notify({
           t: 'yielded',
           kernel,
           cell,
@@ -313,10 +320,10 @@ export class KernelReplica implements Replica, GroupMachine {
         if (this.#isExecutor && this.#changes.confirmed(entry.n))
           this.#recorded(entry.delta, this.#isCellInProcess, this.#process.rechecks);
         else this.#process.changed(0);
-        this.#reporter.tellState();
+        this.#reporter.sendState();
         break;
       case 'saved':
-        if (entry.unnamedBytes !== undefined) this.#reporter.tellState();
+        if (entry.unnamedBytes !== undefined) this.#reporter.sendState();
         break;
       case 'reset':
         this.#startOver();
@@ -351,10 +358,10 @@ export class KernelReplica implements Replica, GroupMachine {
       this.#group.transferTo(executor);
       return;
     }
-    if (former !== this.member) this.#reporter.tellAnew();
+    if (former !== this.member) this.#reporter.sendAgain();
     // Report now, so that the gateway knows that this agent verifies saved variables before it
     // hears of the cell's end.
-    if (this.#verifier.status !== undefined) this.#reporter.tellState();
+    if (this.#verifier.status !== undefined) this.#reporter.sendState();
     this.#options.outputs.advanceTo(firstOutput);
     // A cell started before this host reopened the log may already have run. Never run it twice.
     if (index <= this.#group.lastAtOpen) return;
@@ -385,13 +392,13 @@ export class KernelReplica implements Replica, GroupMachine {
       if (entry.command.replacesProcesses) this.#supervisor.send({ kind: 'outdated' });
       else if (isOwn) this.#process.loadUndo();
     }
-    if (isCommitted) this.#reporter.tellState(entry.timings.captureMs + entry.timings.saveMs);
+    if (isCommitted) this.#reporter.sendState(entry.timings.captureMs + entry.timings.saveMs);
   }
 
   #startOver(): void {
     this.#verifier.forget();
     this.#supervisor.send({ kind: 'reset' });
-    this.#reporter.tellState(0);
+    this.#reporter.sendState(0);
   }
 
   snapshot(): unknown {
@@ -426,7 +433,7 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   onLostQuorum(): void {
-    this.#options.tell({ t: 'lost-quorum', kernel: this.kernel, member: this.member });
+    this.#options.notify({ t: 'lost-quorum', kernel: this.kernel, member: this.member });
   }
 
   onFailed(error: unknown): void {
@@ -434,7 +441,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { code: own = '', message = String(error) } = error as Partial<NbosError>;
     const code = LOG_FAILURES.includes(own) ? own : 'replica-stopped';
     const { kernel, member } = this;
-    this.#options.tell({ t: 'replica-failed', kernel, member, code, message });
+    this.#options.notify({ t: 'replica-failed', kernel, member, code, message });
     this.#inBackground('a temporary process did not end', this.#verifier.stop());
     const why = `The log on this host failed: ${message}.`;
     this.#supervisor.send({ kind: 'cell-failed', message: why });
@@ -449,7 +456,10 @@ export class KernelReplica implements Replica, GroupMachine {
     if (this.#ticks.isBusy) return true;
     if (this.#dead) return false;
     return (
-      this.#group.isBusy || this.#supervisor.isBusy || this.#teller.isBusy || this.#verifier.isBusy
+      this.#group.isBusy ||
+      this.#supervisor.isBusy ||
+      this.#notifier.isBusy ||
+      this.#verifier.isBusy
     );
   }
 
@@ -463,7 +473,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#ticks.tick();
     if (this.#dead) return;
     this.#group.tick();
-    this.#teller.tick();
+    this.#notifier.tick();
     this.#supervisor.tick();
     this.#hurryForCells();
     const isIdle = this.#cell === undefined;
@@ -494,7 +504,7 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   propose(entries: readonly LogEntry[]): Promise<void> {
-    this.#teller.asked();
+    this.#notifier.asked();
     return this.#group.propose(entries);
   }
 

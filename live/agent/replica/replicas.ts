@@ -21,7 +21,7 @@ import type { PeerLinks } from '../links/peers.ts';
 import { MemoryBudget } from '../memory/budget.ts';
 import { memoryRoom } from '../memory/room.ts';
 import type { Processes } from '../pool.ts';
-import type { Replica, Room, Tell } from '../ports.ts';
+import type { Notify, Replica, Room } from '../ports.ts';
 import type { LevelStore } from '../raft/log-store.ts';
 import { recoverGroup } from '../raft/recover.ts';
 import { type Ground, restoreGroup } from '../raft/restore.ts';
@@ -39,7 +39,7 @@ export interface ReplicasDependencies {
   processes: Processes;
   saver: Saver | undefined;
   guard: DeviceGuard;
-  tell: Tell;
+  notify: Notify;
   room: Room;
   diskRoom: DiskRoom;
 }
@@ -412,7 +412,7 @@ export class Replicas {
   }
 
   async #reopen(kernel: string): Promise<void> {
-    const { options, tell } = this.#deps;
+    const { options, notify } = this.#deps;
     try {
       await this.#open(kernel, true, '', undefined);
     } catch (error) {
@@ -421,7 +421,7 @@ export class Replicas {
       if (!LASTING.includes(reason.code)) this.failed(kernel);
       options.log.error({ err: error, kernel }, 'a kernel of this host cannot be used');
       const { code, message } = reason;
-      tell({ t: 'replica-failed', kernel, member: 0, code, message });
+      notify({ t: 'replica-failed', kernel, member: 0, code, message });
     }
   }
 
@@ -431,7 +431,7 @@ export class Replicas {
     pooled: string,
     fresh: FreshReplica | undefined,
   ): Promise<void> {
-    const { options, store, peers, blobs, processes, saver, guard, tell, room } = this.#deps;
+    const { options, store, peers, blobs, processes, saver, guard, notify, room } = this.#deps;
     await blobs.prepare(kernel);
     const directory = blobs.directory(kernel);
     this.#pooled.set(kernel, pooled);
@@ -440,9 +440,9 @@ export class Replicas {
         ...{ kernel, store, peers, blobs, niced, saver, room, devices: guard.devicesOf(kernel) },
         memory: this.#memory,
         rests: this.#resting.has(kernel),
-        tell: (notice, frames) => {
+        notify: (notice, frames) => {
           if (notice.t === 'replica-failed') this.#heardFailure(kernel, notice);
-          tell(notice, frames);
+          notify(notice, frames);
         },
         log: options.log,
         outputs: join(options.folder, 'outputs', kernel),

@@ -2,7 +2,7 @@ import { isUnnamed, unreplicatedWith } from '../../log/delta.ts';
 import type { KernelMeta } from '../../log/entries.ts';
 import { NO_PINS, pinFields, pinFieldsOf, pinsOf } from '../../log/pins.ts';
 import type { KernelPosition, KernelReport, StateReport } from '../../wire/messages.ts';
-import type { Tell } from '../ports.ts';
+import type { Notify } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { Changes } from './changes.ts';
@@ -21,7 +21,7 @@ export interface ReporterDependencies {
   readonly saving: ReplicaSaving;
   readonly verifier: Verifier;
   readonly outputs: ReplicaOutputs;
-  readonly tell: Tell;
+  readonly notify: Notify;
   now(): number;
 }
 
@@ -97,8 +97,8 @@ export class Reporter {
     };
   }
 
-  /** Forces the next `tellState` to send, because another replica has reported in between. */
-  tellAnew(): void {
+  /** Forces the next `sendState` to send, because another replica has reported in between. */
+  sendAgain(): void {
     this.#told = '';
   }
 
@@ -106,15 +106,15 @@ export class Reporter {
    * Sends the gateway a summary of the kernel's saved variables, if this replica ran the latest
    * cell and the summary has changed.
    */
-  tellState(savedMs = this.#toldSavedMs): void {
-    const { group, table, tell } = this.#deps;
+  sendState(savedMs = this.#toldSavedMs): void {
+    const { group, table, notify } = this.#deps;
     if (table.log.executor !== group.member) return;
     const state = this.state();
     const now = JSON.stringify(state);
     if (now === this.#told && Math.abs(savedMs - this.#toldSavedMs) < SAVED_STEP_MS) return;
     this.#told = now;
     this.#toldSavedMs = savedMs;
-    tell({ t: 'kernel-state', kernel: group.kernel, ...state, savedMs });
+    notify({ t: 'kernel-state', kernel: group.kernel, ...state, savedMs });
   }
 
   state(): StateReport {

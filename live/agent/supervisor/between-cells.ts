@@ -54,9 +54,13 @@ export class BetweenCells {
       return false;
     this.#mayRunCallback = true;
     if (this.#held.length === 0 && !this.#lacksGpu) return false;
-    const { limits, kernel, tell } = this.#deps;
+    const { limits, kernel, notify } = this.#deps;
     if (isFull(this.#held, limits))
-      tell({ type: 'message', channel: 'iopub', message: refusalOf('shell', message, kernel)[1] });
+      notify({
+        type: 'message',
+        channel: 'iopub',
+        message: refusalOf('shell', message, kernel)[1],
+      });
     else this.#held.push({ message });
     return true;
   }
@@ -112,7 +116,7 @@ export class BetweenCells {
 
   /** Drops the held messages. A widget sends no further change until it has heard `idle`. */
   cancel(): void {
-    const { kernel, tell } = this.#deps;
+    const { kernel, notify } = this.#deps;
     this.#isInCallback = false;
     if (this.#held.length > 0) this.#say('dropped');
     for (const { message } of this.#held.splice(0)) {
@@ -121,7 +125,7 @@ export class BetweenCells {
         parent: message.header,
         content: { execution_state: 'idle' },
       });
-      tell({ type: 'message', channel: 'iopub', message: idle });
+      notify({ type: 'message', channel: 'iopub', message: idle });
     }
   }
 
@@ -151,7 +155,7 @@ export class BetweenCells {
   #say(notice: keyof typeof NOTICES): void {
     const parent = this.#held[0]?.message.header ?? bytesOf(this.#lastHeader);
     const message = streamNote(`NotebookOS: ${NOTICES[notice]}\n`, parent, this.#deps.kernel);
-    this.#deps.tell({ type: 'message', channel: 'iopub', message });
+    this.#deps.notify({ type: 'message', channel: 'iopub', message });
   }
 
   position(): Pick<KernelPosition, 'wantsGpu' | 'mayRunCallback'> {

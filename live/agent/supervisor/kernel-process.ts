@@ -36,7 +36,7 @@ export interface ProcessDependencies {
   ensure(units: readonly Unit[]): Promise<void>;
   /** Whether this host has spare disk space for the blob files of these units. */
   hasDiskFor(units: readonly Unit[]): boolean;
-  tell(event: ProcessEvent): void;
+  notify(event: ProcessEvent): void;
 }
 
 /** Events that a supervisor reports to its replica. */
@@ -385,7 +385,7 @@ export class KernelProcess {
     }
     this.#awaitsRoom = this.lacksRoom();
     const { isSpared } = this;
-    if (isSpared) this.#tellReady(life);
+    if (isSpared) this.#notifyReady(life);
     if (isSpared && this.lacksDisk) return;
     life.isSyncing = true;
     this.use((runtime) =>
@@ -488,14 +488,14 @@ export class KernelProcess {
     this.#oneByOne = false;
     if (this.#timeouts > 0) this.#report({ kind: 'failures-explained' });
     this.#timeouts = 0;
-    this.#tellReady(life);
+    this.#notifyReady(life);
     this.settle(undefined);
   }
 
-  #tellReady(life: Life): void {
+  #notifyReady(life: Life): void {
     if (life.isTold) return;
     life.isTold = true;
-    this.#deps.tell({ type: 'ready' });
+    this.#deps.notify({ type: 'ready' });
   }
 
   /** Resolves, or rejects with `error`, all promises that wait for the variables to be loaded. */
@@ -512,7 +512,7 @@ export class KernelProcess {
     if (this.#up !== undefined) this.#up.send(channel, message);
     else if (isFull(this.#queued, this.#deps.limits)) {
       const [on, refusal] = refusalOf(channel, message, this.#deps.kernel);
-      this.#deps.tell({ type: 'message', channel: on, message: refusal });
+      this.#deps.notify({ type: 'message', channel: on, message: refusal });
     } else if (this.#supervised.mode !== 'resting') this.#queued.push({ channel, message });
   }
 

@@ -164,7 +164,7 @@ export class Supervisor {
   }
 
   #apply(effect: SupervisorEffect): void {
-    const { kernel, log, limits, tell } = this.#deps;
+    const { kernel, log, limits, notify } = this.#deps;
     switch (effect.kind) {
       case 'start-process':
         this.#start(effect.mayUsePrewarmed);
@@ -199,7 +199,7 @@ export class Supervisor {
           { kernel, exit: effect.why, ...(diedRecording && { diedRecording }) },
           DEATH_LOGGED,
         );
-        if (effect.wasUp) tell({ type: 'died', exit: effect.why });
+        if (effect.wasUp) notify({ type: 'died', exit: effect.why });
         break;
       }
       case 'report-failure': {
@@ -209,7 +209,7 @@ export class Supervisor {
           "Look into the kernel's log with `nbos logs`.",
         );
         this.process.settle(error);
-        if (effect.times === limits.maxStarts + 1) tell({ type: 'failed', error });
+        if (effect.times === limits.maxStarts + 1) notify({ type: 'failed', error });
         break;
       }
       case 'warn':
@@ -219,7 +219,7 @@ export class Supervisor {
   }
 
   #start(mayUsePrewarmed: boolean): void {
-    const { make, tell } = this.#deps;
+    const { make, notify } = this.#deps;
     const { process } = this.state;
     const isCurrent = (): boolean => process === this.state.process;
     const runtime = make(mayUsePrewarmed, {
@@ -227,9 +227,9 @@ export class Supervisor {
         if (!isCurrent()) return;
         this.sharedRun?.heard(message);
         this.betweenCells.heard(message);
-        tell({ type: 'message', channel, message });
+        notify({ type: 'message', channel, message });
       },
-      saved: (delta) => isCurrent() && tell({ type: 'saved', delta }),
+      saved: (delta) => isCurrent() && notify({ type: 'saved', delta }),
       died: (exit) => isCurrent() && this.process.died(exit),
     });
     this.#runtime = runtime;

@@ -161,8 +161,8 @@ export class SharedRun {
   }
 
   #say(text: string): void {
-    const { kernel, tell } = this.#deps;
+    const { kernel, notify } = this.#deps;
     const message = streamNote(`NotebookOS: ${text}\n`, bytesOf(this.cell.submit.header), kernel);
-    tell({ type: 'message', channel: 'iopub', message });
+    notify({ type: 'message', channel: 'iopub', message });
   }
 }

@@ -19,7 +19,7 @@ export const GPU_TRIALS: Check = {
   after: ['engine', 'python', 'gpus', 'image'],
   limitMs: 2 * ALL_STEPS_MS,
   applies: ({ gpuTrial }) => gpuTrial !== undefined,
-  async run({ gpuTrial, data, nvidia = NVIDIA_PLACES }, tell) {
+  async run({ gpuTrial, data, nvidia = NVIDIA_PLACES }, notify) {
     const { devices, services, evidence, interrupted } = gpuTrial!;
     const { kind, gpus: all } = await findGpus({ devices, count: undefined }, nvidia);
     if (kind !== 'nvidia') return [problem('there is no GPU to try', 'Leave --gpu out.')];
@@ -27,7 +27,7 @@ export const GPU_TRIALS: Check = {
     if (gpus.length === 0)
       return [problem('every GPU is in use', 'Drain this host, or end what runs on one GPU.')];
     for (const { index } of all.filter((gpu) => !gpus.includes(gpu)))
-      tell?.(
+      notify?.(
         warning(`GPU ${index} has a notebook or another process on it, and is left alone`, ''),
       );
     const driver = await driverVersion(nvidia);
@@ -51,7 +51,7 @@ export const GPU_TRIALS: Check = {
     try {
       for (const step of STEPS) {
         const record = await trial.run(step);
-        tell?.(toldOf(step, record));
+        notify?.(toldOf(step, record));
         const option = step.feature?.option;
         if (option) await recordTrial(data, { [option]: evidence.simulator[option] }, record.found);
       }

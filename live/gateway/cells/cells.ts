@@ -43,7 +43,7 @@ import type { WaitNotices } from './wait-notices.ts';
 
 /** The components through which `Cells` schedules, logs and answers cells. */
 export interface CellsOptions
-  extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'tellLife'> {
+  extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'notifyLifecycle'> {
   hosts: Hosts;
   provisioning: Provisioning;
   proposals: Proposals;
@@ -87,7 +87,7 @@ export class Cells {
     if (kernel.isOver) return;
     for (const effect of step(kernel.own.line, cell, event, this.#options.loop.now()))
       this.#perform(kernel, cell, effect);
-    if (cell.state === 'answered') this.#options.tellLife(kernel, { kind: 'cell-answered' });
+    if (cell.state === 'answered') this.#options.notifyLifecycle(kernel, { kind: 'cell-answered' });
   }
 
   /**
@@ -141,7 +141,7 @@ export class Cells {
         break;
       }
       case 'leave-host':
-        this.#options.tellLife(kernel, { kind: 'executor-gone', member: cell.executor });
+        this.#options.notifyLifecycle(kernel, { kind: 'executor-gone', member: cell.executor });
         break;
       case 'reply':
         this.#reply(kernel, cell);
@@ -371,7 +371,7 @@ export class Cells {
    * takes a kernel's cells in order, so the waiting ones leave its queue meanwhile.
    */
   adoptRun(kernel: LiveKernel): void {
-    const { loop, tellLife } = this.#options;
+    const { loop, notifyLifecycle } = this.#options;
     const { containers, hosts, reserves } = loop.core.state;
     const { running: cell } = kernel;
     const { deferred } = kernel.line;
@@ -394,7 +394,11 @@ export class Cells {
     // scheduler allocate GPUs to an earlier cell, which must then release them.
     for (const each of waiting.toReversed()) this.step(kernel, each, { kind: 'unqueued' });
     if (hasRoom())
-      tellLife(kernel, { kind: 'run-adopted', cell, submittedAt: submittedAtOf(loop, cell) });
+      notifyLifecycle(kernel, {
+        kind: 'run-adopted',
+        cell,
+        submittedAt: submittedAtOf(loop, cell),
+      });
     for (const each of waiting) this.step(kernel, each, { kind: 'requeued' });
   }
 

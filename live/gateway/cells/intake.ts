@@ -30,7 +30,7 @@ import { withdrawReturn } from './gpu-returns.ts';
 import type { Refusals } from './refusals.ts';
 import { answerAgain } from './replies.ts';
 
-export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 'tellLife'> {
+export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 'notifyLifecycle'> {
   cells: Cells;
   delivery: Delivery;
   allowance: Allowance;
@@ -53,7 +53,7 @@ export class Intake {
   }
 
   submit(kernel: LiveKernel, link: ClientLink, message: JupyterMessage): void {
-    const { cells, delivery, limits, refusals, allowance, tellLife } = this.#options;
+    const { cells, delivery, limits, refusals, allowance, notifyLifecycle } = this.#options;
     if (message.header.length > limits.cellHeaderBytes) {
       const why = `its header has more than ${limits.cellHeaderBytes} bytes`;
       refusals.refuse(kernel, link, message, why, false);
@@ -97,10 +97,12 @@ export class Intake {
       refusals.refuse(kernel, link, message, why, stopsOnError(request));
       return;
     }
-    if (cellNeed !== undefined) tellLife(kernel, { kind: 'annotated', fields: { cellNeed } });
-    if (cellGpuType !== undefined) tellLife(kernel, { kind: 'annotated', fields: { cellGpuType } });
+    if (cellNeed !== undefined)
+      notifyLifecycle(kernel, { kind: 'annotated', fields: { cellNeed } });
+    if (cellGpuType !== undefined)
+      notifyLifecycle(kernel, { kind: 'annotated', fields: { cellGpuType } });
     if (kernel.meta.loss && isCounted(request))
-      tellLife(kernel, { kind: 'annotated', fields: { loss: '' } });
+      notifyLifecycle(kernel, { kind: 'annotated', fields: { loss: '' } });
     withdrawReturn(cells, kernel);
     const cell = newCell(
       submitEntryOf(
@@ -119,7 +121,8 @@ export class Intake {
     );
     if (kernel.meta.file && kernel.meta.firstCellId === undefined) {
       const firstCellId = sourceOf(cell.submit).cellId.slice(0, CELL_ID_CHARS);
-      if (firstCellId !== '') tellLife(kernel, { kind: 'annotated', fields: { firstCellId } });
+      if (firstCellId !== '')
+        notifyLifecycle(kernel, { kind: 'annotated', fields: { firstCellId } });
     }
     kernel.line.add(cell);
     this.#note(kernel, cell, hints);

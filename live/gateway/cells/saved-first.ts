@@ -11,7 +11,7 @@ import { startRequest } from '../kernels/wake-request.ts';
 import type { Uses } from '../shared.ts';
 
 export interface SavedFirstOptions
-  extends Uses<'links' | 'log' | 'limits' | 'waiters' | 'tellLife'> {
+  extends Uses<'links' | 'log' | 'limits' | 'waiters' | 'notifyLifecycle'> {
   delivery: Delivery;
   isLost: (host: string) => boolean;
 }
@@ -79,14 +79,14 @@ export class SavedFirst {
    * `leaving` is not that replica's Raft member id, or there is nothing to wait for.
    */
   flush(kernel: LiveKernel, leaving: number | undefined): Promise<unknown> | undefined {
-    const { log, waiters, isLost, tellLife } = this.#options;
+    const { log, waiters, isLost, notifyLifecycle } = this.#options;
     const { host, position, member = 0 } = kernel.members.get(kernel.executor) ?? {};
     if (host === undefined || member !== leaving || isLost(host)) return undefined;
     const isLogged = position?.kept === undefined && lagOf(kernel.report) === '';
     if (isLogged && kernel.original === undefined) return undefined;
     const over = new AbortController();
     const flushed = this.#askToFlush(kernel.id, host, member, over.signal)
-      .then((answer) => tellLife(kernel, { kind: 'verified', member, answer }))
+      .then((answer) => notifyLifecycle(kernel, { kind: 'verified', member, answer }))
       .catch((err) => {
         if (!over.signal.aborted) log.warn({ err, kernel: kernel.id }, 'a kernel was not flushed');
       });

@@ -107,7 +107,7 @@ export class Suspensions {
     const { execution, ticket } = cell;
     this.#ask(kernel, cell, { t: 'suspend-cell', mostMb: maxMb }, (answer) => {
       if ('refused' in answer && answer.refused === 'unparkable')
-        this.#tellRefusal(kernel, cell, answer.reason ?? 'its process cannot be parked');
+        this.#notifyRefusal(kernel, cell, answer.reason ?? 'its process cannot be parked');
       const about = { execution, ticket, usedMb: answer.usedMb };
       this.#options.loop.post(
         'refused' in answer
@@ -118,7 +118,7 @@ export class Suspensions {
     });
   }
 
-  #tellRefusal(kernel: LiveKernel, cell: Cell, reason: string): void {
+  #notifyRefusal(kernel: LiveKernel, cell: Cell, reason: string): void {
     if (kernel.running !== cell || !isInteractive(cell.submit)) return;
     const text = `NotebookOS: another notebook had to wait for GPUs, because this ${workOf(kernel.meta)} could not be suspended: ${reason}.`;
     const id = `nbos-unsuspended-${cell.cell}`;

@@ -21,13 +21,13 @@ export function takeUserLoads(
     const { user } = load;
     const limits = parts.quotas.hostLimitsOf(user);
     if (!isDeepStrictEqual(limits, load.limits))
-      parts.links.tell(host, { t: 'user-limits', user, limits });
-    if (load.oomKills > 0) tellOfKill(parts, host, load);
+      parts.links.notify(host, { t: 'user-limits', user, limits });
+    if (load.oomKills > 0) notifyKill(parts, host, load);
   }
 }
 
 /** Linux does not say which kernel the process belonged to, so all of the user's notebooks are told. */
-function tellOfKill({ table, delivery, log }: UserLoadParts, host: string, load: UserLoad): void {
+function notifyKill({ table, delivery, log }: UserLoadParts, host: string, load: UserLoad): void {
   const { user, oomKills, limits } = load;
   log.warn({ user, host, oomKills }, 'processes of a user were killed for lack of memory');
   const limit =

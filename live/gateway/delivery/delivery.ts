@@ -197,9 +197,9 @@ export class Delivery {
    * Tells the host of a new replica, or a restarted agent, up to which Raft log index clients have
    * their replies, so that the next gateway does not send those replies again.
    */
-  tellReplied({ id, audience: { toldReplied: replied } }: LiveKernel, host: string): void {
+  sendReplied({ id, audience: { toldReplied: replied } }: LiveKernel, host: string): void {
     if (replied > 0)
-      this.#options.links.tell(host, { t: 'outputs-seen', kernel: id, upTo: -1, replied });
+      this.#options.links.notify(host, { t: 'outputs-seen', kernel: id, upTo: -1, replied });
   }
 
   /** Requests the outputs that the previous gateway's clients may have missed. */
@@ -224,7 +224,7 @@ export class Delivery {
 
   /** Asks a reconnected agent for the outputs and the prompt that it could not send meanwhile. */
   catchUp(kernel: LiveKernel, host: string, { member, outputs }: KernelReport): void {
-    if (kernel.audience.toldReplied > (outputs.replied ?? 0)) this.tellReplied(kernel, host);
+    if (kernel.audience.toldReplied > (outputs.replied ?? 0)) this.sendReplied(kernel, host);
     if (member !== kernel.executor) return;
     const { streams } = kernel.audience;
     const missed = Math.max(outputs.first, outputs.seen + 1, streams.first(member));
@@ -471,8 +471,8 @@ export class Delivery {
       // Tell the other replicas' hosts too which replies were delivered. Otherwise the next gateway
       // would repeat those replies if the host that ran the cells is lost.
       for (const each of kernel.members.values())
-        if (each.member === member) this.#options.links.tell(each.host, { ...seen, upTo });
-        else if (isNew) this.#options.links.tell(each.host, { ...seen, upTo: -1 });
+        if (each.member === member) this.#options.links.notify(each.host, { ...seen, upTo });
+        else if (isNew) this.#options.links.notify(each.host, { ...seen, upTo: -1 });
     }
     this.#unseen.clear();
   }

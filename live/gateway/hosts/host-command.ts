@@ -108,13 +108,13 @@ function allowed(outer: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
 }
 
 /**
- * Passes the first MAX_LINES lines of the program's output to `tell`. Keeps reading after that, so
+ * Passes the first MAX_LINES lines of the program's output to `notify`. Keeps reading after that, so
  * that the program's background children can still write.
  */
-function report(stream: Readable & { unref?: () => void }, tell: (line: string) => void): void {
+function report(stream: Readable & { unref?: () => void }, notify: (line: string) => void): void {
   let lines = 0;
   createInterface({ input: stream }).on('line', (line) => {
-    if (++lines <= MAX_LINES) tell(line);
+    if (++lines <= MAX_LINES) notify(line);
   });
   stream.on('error', () => undefined);
   stream.unref?.();

@@ -263,7 +263,7 @@ export class Hosts {
     host.linked = true;
     host.lastHeartbeatAt = this.#options.monotone();
     if (host.number === -1) host.note = { kind: 'waiting' };
-    this.#tellAddresses();
+    this.#sendAddresses();
     if (host.number !== -1) {
       this.#options.events.reported(host, hello);
       this.#suspect(host, false);
@@ -449,7 +449,7 @@ export class Hosts {
       // Do not count time in which the gateway's own event loop was stalled.
       if (late > beatMs) host.lastHeartbeatAt = Math.min(now, host.lastHeartbeatAt + late);
       const moves = this.#options.events.isMovedFrom(host);
-      if (host.linked) links.tell(host.id, { t: 'gateway-beat', at: Date.now(), moves });
+      if (host.linked) links.notify(host.id, { t: 'gateway-beat', at: Date.now(), moves });
       const silentMs = now - host.lastHeartbeatAt;
       if (host.number === -1 || silentMs <= suspectMs) continue;
       this.#suspect(host, true);
@@ -486,11 +486,11 @@ export class Hosts {
     host.isLost = false;
     host.isRevoked = true;
     host.note = { kind: 'revoked' };
-    this.#tellAddresses();
+    this.#sendAddresses();
     return host;
   }
 
-  #tellAddresses(): void {
+  #sendAddresses(): void {
     const hosts = this.all().flatMap(({ id, hello }) =>
       hello === undefined ? [] : [{ host: id, peer: hello.peer, key: hello.key }],
     );
@@ -500,7 +500,7 @@ export class Hosts {
     const { links, hostOptions: options } = this.#options;
     for (const { id, linked } of this.#hosts.values())
       if (linked)
-        links.tell(id, { t: 'hosts', hosts, revoked, grants: true, ...(options && { options }) });
+        links.notify(id, { t: 'hosts', hosts, revoked, grants: true, ...(options && { options }) });
   }
 }
 

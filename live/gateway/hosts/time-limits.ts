@@ -5,7 +5,7 @@ import type { Uses } from '../shared.ts';
 import type { Drains } from './drains.ts';
 import type { LiveHost } from './hosts.ts';
 
-export interface TimeLimitsOptions extends Uses<'loop' | 'table' | 'limits' | 'tellLife'> {
+export interface TimeLimitsOptions extends Uses<'loop' | 'table' | 'limits' | 'notifyLifecycle'> {
   drains: Drains;
   cellLimits: { interrupt(kernel: LiveKernel, cell: Cell, rule: string): void };
 }
@@ -40,15 +40,18 @@ export class TimeLimits {
 
   /** Interrupts the host's cells, and hibernates the kernels that have nowhere to go. */
   #vacate({ id }: LiveHost): void {
-    const { loop, table, cellLimits, tellLife } = this.#options;
+    const { loop, table, cellLimits, notifyLifecycle } = this.#options;
     for (const kernel of table) {
-      tellLife(kernel, { kind: 'host-expiring', host: id });
+      notifyLifecycle(kernel, { kind: 'host-expiring', host: id });
       if (kernel.front()?.host !== id) continue;
       const isMoving = (loop.core.state.sessions[kernel.session]?.migrations.length ?? 0) > 0;
       if (kernel.running?.state === 'running')
         cellLimits.interrupt(kernel, kernel.running, "outlast their host's time limit");
       else if (!isMoving && !kernel.isNeeded && kernel.life.sleep === 'when-idle')
-        tellLife(kernel, { kind: 'sleep-asked', force: kernel.report.verification === 'failed' });
+        notifyLifecycle(kernel, {
+          kind: 'sleep-asked',
+          force: kernel.report.verification === 'failed',
+        });
     }
   }
 }

@@ -300,7 +300,7 @@ export class LifecycleRunner {
     const flushed = request.t === 'change-members' && savedFirst.flush(kernel, request.remove);
     if (flushed) await flushed;
     const answer = await links.request(host, request, withinMs);
-    if (isStart) delivery.tellReplied(kernel, host);
+    if (isStart) delivery.sendReplied(kernel, host);
     return answer;
   }
 

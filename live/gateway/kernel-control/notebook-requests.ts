@@ -31,7 +31,8 @@ import type { Uses } from '../shared.ts';
 import type { User } from '../users/people.ts';
 import type { Quotas } from '../users/quotas.ts';
 
-export interface NotebookRequestsOptions extends Uses<'loop' | 'links' | 'log' | 'tellLife'> {
+export interface NotebookRequestsOptions
+  extends Uses<'loop' | 'links' | 'log' | 'notifyLifecycle'> {
   allowance: Allowance;
   quotas: Quotas;
   notices: WaitNotices;
@@ -132,7 +133,7 @@ export class NotebookRequests {
       return;
     const reply = JSON.stringify({ status: 'ok', ...this.#status(kernel, '') });
     const { host, member } = executor;
-    this.#options.links.tell(
+    this.#options.links.notify(
       host,
       { t: 'to-kernel', kernel: kernel.id, member, channel: 'stdin' },
       framesOf(answerOf(NOTEBOOK_REPLY, kernel.id, header, reply)),
@@ -140,7 +141,7 @@ export class NotebookRequests {
   }
 
   async #perform(kernel: LiveKernel, content: Uint8Array): Promise<Request> {
-    const { allowance, tellLife, hibernate } = this.#options;
+    const { allowance, notifyLifecycle, hibernate } = this.#options;
     const request = REQUEST.safeParse(parseObject(content)).data;
     if (request === undefined)
       throw new NbosError(
@@ -148,9 +149,10 @@ export class NotebookRequests {
         'expected {}, {"gpus": NUMBER}, {"gpuType": TEXT}, {"wholeGpus": BOOLEAN}, {"keepsRunning": BOOLEAN} or {"hibernate": true or "force"}',
       );
     const { keepsRunning, wholeGpus } = request;
-    if (wholeGpus !== undefined) tellLife(kernel, { kind: 'annotated', fields: { wholeGpus } });
+    if (wholeGpus !== undefined)
+      notifyLifecycle(kernel, { kind: 'annotated', fields: { wholeGpus } });
     if (keepsRunning !== undefined)
-      tellLife(kernel, { kind: 'annotated', fields: { keepsRunning } });
+      notifyLifecycle(kernel, { kind: 'annotated', fields: { keepsRunning } });
     const { gpus, gpuType: cellGpuType } = request;
     if (gpus !== undefined || cellGpuType !== undefined) {
       const cellNeed = gpus === undefined ? undefined : needOfGpus(gpus);
@@ -163,7 +165,7 @@ export class NotebookRequests {
         ...(cellNeed && { cellNeed }),
         ...(cellGpuType !== undefined && { cellGpuType }),
       };
-      tellLife(kernel, { kind: 'annotated', fields });
+      notifyLifecycle(kernel, { kind: 'annotated', fields });
     }
     if (request.hibernate === undefined || this.#hibernating.has(kernel)) return request;
     this.#hibernating.add(kernel);
@@ -241,7 +243,7 @@ function reattach(
   { client }: ClientLink,
   header: Uint8Array,
   request: Request,
-  { tellLife }: Uses<'tellLife'>,
+  { notifyLifecycle }: Uses<'notifyLifecycle'>,
 ) {
   for (const cell of kernel.line.decided.values())
     if (cell.cell < (request.saved ?? 0)) cell.outputs = 'saved';
@@ -255,7 +257,8 @@ function reattach(
   if (!request.cells) return {};
   const session = readField(header, 'session');
   const followers = followersWith(kernel, session);
-  if (followers !== undefined) tellLife(kernel, { kind: 'annotated', fields: { followers } });
+  if (followers !== undefined)
+    notifyLifecycle(kernel, { kind: 'annotated', fields: { followers } });
   return { cells: reattachCells(kernel, session) };
 }
 

@@ -24,7 +24,8 @@ import type { WithoutProcess } from './without-process.ts';
 
 type ToKernel = 'shell' | 'control' | 'stdin';
 
-export interface RouterOptions extends Uses<'table' | 'links' | 'log' | 'limits' | 'tellLife'> {
+export interface RouterOptions
+  extends Uses<'table' | 'links' | 'log' | 'limits' | 'notifyLifecycle'> {
   intake: Intake;
   cells: Cells;
   prompts: Prompts;
@@ -87,7 +88,7 @@ export class Router {
       if (!isAlone) this.#forward(kernel, link, channel, message);
     } else if (channel === 'shell' && type === 'execute_request') {
       this.#options.intake.submit(kernel, link, message);
-      this.#options.tellLife(kernel, { kind: 'needed' });
+      this.#options.notifyLifecycle(kernel, { kind: 'needed' });
     } else if (
       type === 'kernel_info_request' &&
       this.#answersInfo(kernel, link, channel, message)
@@ -181,13 +182,13 @@ export class Router {
       link.client.send(...refusalOf(channel, message, kernel.id));
     else if (member === undefined) kernel.own.routing.held.push({ channel, message });
     else this.#send(kernel, member, channel, message);
-    if (member === undefined) this.#options.tellLife(kernel, { kind: 'needed' });
+    if (member === undefined) this.#options.notifyLifecycle(kernel, { kind: 'needed' });
   }
 
   #send(kernel: LiveKernel, member: Member, channel: ToKernel, message: JupyterMessage): void {
     kernel.own.routing.addressed = member.member;
     const head = { t: 'to-kernel' as const, kernel: kernel.id, member: member.member, channel };
-    this.#options.links.tell(member.host, head, framesOf(message));
+    this.#options.links.notify(member.host, head, framesOf(message));
     this.#undelivered.sent(member.host, kernel.meta.userId, sizeOf(message));
     this.#options.prompts.observe(kernel, message);
   }

@@ -29,7 +29,7 @@ export interface LeadershipOptions extends Pick<StandbyOptions, 'data' | 'log'> 
   /** how long a voting host's promise to accept this gateway as leader (its lease) lasts */
   followMs: number;
   /** Reports a change of leadership to the operator. */
-  tell(text: string): void;
+  notify(text: string): void;
   /** Called when this gateway becomes the leader. */
   onLead?(): void;
 }
@@ -101,7 +101,7 @@ export class Leadership {
    * @throws NbosError port-taken, key-invalid, interrupted
    */
   async gained(at: Pick<StandbyOptions, 'endpoint' | 'http'>): Promise<Gained> {
-    const { data, followMs, log, tell } = this.#options;
+    const { data, followMs, log, notify } = this.#options;
     const keys = await keyPair(join(data, 'keys'), 'gateway');
     this.#seal = new StateSeal(keys);
     const onHello = (): void => {
@@ -113,14 +113,14 @@ export class Leadership {
       refusal: this.#refusal,
     });
     this.#links = standby.links;
-    tell('standing by until most voters follow this gateway');
+    notify('standing by until most voters follow this gateway');
     try {
       do await this.#waiters.until(() => this.#isClosed || this.#voters.isMajority);
       while (!(await this.#takesOver()));
       const lost = new Promise<NbosError>((resolve) => {
         this.#lose = resolve;
       });
-      tell('this gateway leads');
+      notify('this gateway leads');
       this.#options.onLead?.();
       return { hosts: standby.links.hosts(), lost };
     } finally {

@@ -241,7 +241,7 @@ export class Quotas {
    * Tells the scheduler a user's weight and priority, and the first time also the stored recent
    * usage.
    */
-  tellShare(name: string, isChanged = false): void {
+  sendShare(name: string, isChanged = false): void {
     const { loop, table } = this.#options;
     const isKnown = this.#shared.has(name);
     if (!loop.core.state.isFairShare || (isKnown && !isChanged)) return;
@@ -256,7 +256,7 @@ export class Quotas {
   }
 
   /** Tells the scheduler about changed GPU quotas, for the kernels of one user or of all users. */
-  tellGpuLimits(name?: string): void {
+  sendGpuLimits(name?: string): void {
     const { loop, table } = this.#options;
     for (const { session, meta } of table) {
       if (name !== undefined && meta.userId !== name) continue;
@@ -294,8 +294,8 @@ export class Quotas {
       else own[kind] = max;
     }
     this.#own.set(name, own);
-    this.tellShare(name, true);
-    this.tellGpuLimits(name);
+    this.sendShare(name, true);
+    this.sendGpuLimits(name);
     this.save();
     return this.usageOf(name);
   }

@@ -243,7 +243,7 @@ export class PaperSystem {
         this.hosts.set(host, { host, peer, key });
         queueMicrotask(() => {
           for (const each of this.hosts.keys())
-            this.links?.tell(each, { t: 'hosts', hosts: [...this.hosts.values()] });
+            this.links?.notify(each, { t: 'hosts', hosts: [...this.hosts.values()] });
         });
       },
       onNotice: (host, notice, frames) => this.notices.push({ host, notice, frames }),

@@ -63,10 +63,10 @@ test('a replica is started once, told everything, and stopped with all it had', 
   await ask({ t: 'interrupt', kernel: K1, member: 1 });
   await ask({ t: 'resend-outputs', kernel: K1, from: 5 });
   const toKernel = { t: 'to-kernel', kernel: K1, member: 1, channel: 'shell' } as const;
-  system.links!.tell('h1', toKernel, ['h', 'p', 'm', 'content'].map(Buffer.from));
-  system.links!.tell('h1', toKernel, [Buffer.from('too few')]);
-  system.links!.tell('h1', { ...toKernel, member: 2 }, ['h', 'p', 'm', 'c'].map(Buffer.from));
-  system.links!.tell('h1', { t: 'outputs-seen', kernel: K1, upTo: 8, replied: 3 });
+  system.links!.notify('h1', toKernel, ['h', 'p', 'm', 'content'].map(Buffer.from));
+  system.links!.notify('h1', toKernel, [Buffer.from('too few')]);
+  system.links!.notify('h1', { ...toKernel, member: 2 }, ['h', 'p', 'm', 'c'].map(Buffer.from));
+  system.links!.notify('h1', { t: 'outputs-seen', kernel: K1, upTo: 8, replied: 3 });
   const reports = (await ask({ t: 'report' })) as { outputs: object }[];
   assert.equal(reports[0]!.outputs, { first: 0, next: 0, seen: -1, replied: 3 });
   assert.equal(replica.said, [
@@ -208,15 +208,15 @@ test('a second agent on the same folder is refused', async () => {
 
 test('what is told without a gateway follows the next hello; outputs are asked for', async () => {
   await ask(start(K1));
-  const { tell } = one.replicas.get(K1)!.parts;
+  const { notify } = one.replicas.get(K1)!.parts;
   system.links!.close();
   await eventually(() =>
     system.said.some((line) => line.includes('the link to the gateway is lost')),
   );
   const message = { kernel: K1, member: 1 };
-  tell({ t: 'output', ...message, seq: 1, after: 0, cell: 1, attempt: 1 });
-  tell({ t: 'process-died', ...message, exit: 'first' });
-  tell({ t: 'from-kernel', ...message, channel: 'shell' }, [Buffer.from('x')]);
+  notify({ t: 'output', ...message, seq: 1, after: 0, cell: 1, attempt: 1 });
+  notify({ t: 'process-died', ...message, exit: 'first' });
+  notify({ t: 'from-kernel', ...message, channel: 'shell' }, [Buffer.from('x')]);
   system.notices.length = 0;
   await system.startGateway();
   await eventually(() => noticesOf('from-kernel').length === 1);
@@ -253,7 +253,7 @@ test('a full disk refuses writes for a while, and what stopped comes back', asyn
   const reset = { t: 'propose', kernel: K1, entries: [{ v: 1, type: 'reset', epoch: 1 }] } as const;
   assert.is(await codeOf(ask(reset)), 'disk-full');
   const stopped = { kernel: K1, member: 1, code: 'disk-full', message: 'no space' };
-  before.parts.tell({ t: 'replica-failed', ...stopped });
+  before.parts.notify({ t: 'replica-failed', ...stopped });
   await eventually(() => one.replicas.get(K1) !== before);
   assert.is(before.said.at(-1), 'leave');
   await ask(reset);
@@ -335,7 +335,7 @@ test('a stopped replica is opened again although closing it fails', async () => 
   await ask(start(K1));
   const old = one.replicas.get(K1)!;
   old.stop = () => Promise.reject(new Error('too many open files'));
-  old.parts.tell({ t: 'replica-failed', kernel: K1, member: 1, code: 'disk-full', message: '' });
+  old.parts.notify({ t: 'replica-failed', kernel: K1, member: 1, code: 'disk-full', message: '' });
   await ask({ t: 'fault', fault: { kind: 'disk-full', forMs: 20 } });
   await eventually(() => one.replicas.get(K1) !== old);
 });

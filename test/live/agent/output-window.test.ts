@@ -63,7 +63,7 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
       kept.push(outputs);
       const gate = new OutputGate({
         ...{ kernel, member: 1, outputs, log, room: () => link.window.room() },
-        tell: (notice, frames) => link.tell(notice, frames),
+        notify: (notice, frames) => link.notify(notice, frames),
       });
       for (let line = 0; line < lines; line++) gate.add(streamNote(LINE, bytesOf(PARENT), kernel));
       return { gate, outputs };
@@ -100,7 +100,7 @@ withHost('outputs go on after a gap in the link', {}, async ({ got, faults, link
   const { gate } = print('loud', LINES);
   faults.cut(0);
   const resent = gate.sendFrom(0);
-  link.tell({ t: 'agent-beat', at: 0, positions: [] });
+  link.notify({ t: 'agent-beat', at: 0, positions: [] });
   await resent;
   await eventually(() => got.length === LINES);
   assert.equal(
@@ -118,7 +118,7 @@ withHost(
     await outputs.settled();
     faults.cut(0);
     void gate.sendFrom(0);
-    link.tell({ t: 'agent-beat', at: 0, positions: [] });
+    link.notify({ t: 'agent-beat', at: 0, positions: [] });
     await eventually(() => got.at(-1)?.seq === LINES - 1);
     const [note, ...rest] = got;
     assert.match(note!.content, `${LINES - rest.length} output messages were lost here`);

@@ -181,7 +181,7 @@ export class FakeAgents {
       each.process = 'dead';
       if (group.run?.start.executor === member) group.run = undefined;
       const failed = { code: 'disk-full', message: 'no space left' };
-      this.#tellGateway(each.host, { t: 'replica-failed', kernel, member, ...failed });
+      this.#notifyGateway(each.host, { t: 'replica-failed', kernel, member, ...failed });
     }
     return this.#quorum(kernel);
   }
@@ -247,7 +247,7 @@ export class FakeAgents {
   losePooled(pooled: string): void {
     for (const [host, names] of this.pooled)
       if (names.delete(pooled))
-        this.#tellGateway(host, { t: 'pooled-failed', pooled, message: 'exit 9' });
+        this.#notifyGateway(host, { t: 'pooled-failed', pooled, message: 'exit 9' });
   }
 
   #hears(host: string): boolean {
@@ -321,7 +321,7 @@ export class FakeAgents {
     setImmediate(act);
   }
 
-  #tellGateway(host: string, notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
+  #notifyGateway(host: string, notice: AgentNotice, frames: readonly Uint8Array[] = []): void {
     this.#say(() => {
       if (this.#hears(host)) this.controlPlane?.notice(host, notice, frames);
     });
@@ -413,7 +413,7 @@ export class FakeAgents {
         return this.#logs.reports(host);
       case 'start-pooled':
         this.pooled.get(host)!.add(request.pooled);
-        this.#tellGateway(host, { t: 'pooled-ready', pooled: request.pooled });
+        this.#notifyGateway(host, { t: 'pooled-ready', pooled: request.pooled });
         return undefined;
       case 'stop-pooled':
         this.pooled.get(host)!.delete(request.pooled);
@@ -532,12 +532,12 @@ export class FakeAgents {
     if (this.broken.has(found.host)) {
       if (this.groups.get(kernel)?.log.meta?.visits === true) found.process = 'resting';
       const failed = { code: 'kernel-failed', message: 'no module named ipykernel' };
-      this.#tellGateway(found.host, { t: 'replica-failed', kernel, member, ...failed });
+      this.#notifyGateway(found.host, { t: 'replica-failed', kernel, member, ...failed });
       return;
     }
     found.process = 'ready';
     const about = { kernel, member, pid: 1000 + member };
-    this.#tellGateway(found.host, { t: 'replica-ready', ...about });
+    this.#notifyGateway(found.host, { t: 'replica-ready', ...about });
   }
 
   /** A committed entry: one member tells whose host is heard, and the executor acts. */
@@ -574,7 +574,7 @@ export class FakeAgents {
     if (member === undefined || !this.#hears(member.host)) return;
     if (member.process === 'resting' || member.process === 'dead') return;
     member.process = 'starting';
-    this.#tellGateway(member.host, { t: 'process-died', kernel, member: executor, exit: '9' });
+    this.#notifyGateway(member.host, { t: 'process-died', kernel, member: executor, exit: '9' });
     const start = group.run?.start;
     if (start !== undefined) this.#abort(kernel, start, reason);
     setTimeout(() => this.#started(kernel, executor), 30);
@@ -601,7 +601,7 @@ export class FakeAgents {
         this.beforeYield?.();
         this.apply(kernel, { v: 1, type: 'yield', cell, attempt, epoch, gpus }, group);
         const { host = '' } = group.members.get(member) ?? {};
-        this.#tellGateway(host, { t: 'yielded', kernel, cell, attempt, member, gpus });
+        this.#notifyGateway(host, { t: 'yielded', kernel, cell, attempt, member, gpus });
       };
       this.#say(yields);
       return;
@@ -643,10 +643,10 @@ export class FakeAgents {
   #sendOutput(kernel: string, group: FakeGroup, output: FakeOutput): void {
     const { message, ...about } = output;
     const { host } = group.members.get(output.member) ?? { host: '' };
-    this.#tellGateway(host, { t: 'output', kernel, ...about }, framesOf(message));
+    this.#notifyGateway(host, { t: 'output', kernel, ...about }, framesOf(message));
   }
 
-  tell(host: string, notice: GatewayNotice, frames: readonly Uint8Array[] = []): boolean {
+  notify(host: string, notice: GatewayNotice, frames: readonly Uint8Array[] = []): boolean {
     if (!this.#hears(host)) return false;
     if (notice.t === 'outputs-seen') {
       const group = this.groups.get(notice.kernel);
@@ -669,6 +669,6 @@ export class FakeAgents {
     if (!command && Buffer.from(frames[0]!).includes('nbos_job_request')) return;
     const answer = command?.control(JSON.parse(Buffer.from(frames[3]!).toString()));
     const reply = answerTo(frames[0]!, member, answer);
-    this.#tellGateway(host, { t: 'from-kernel', kernel, member, channel }, framesOf(reply));
+    this.#notifyGateway(host, { t: 'from-kernel', kernel, member, channel }, framesOf(reply));
   }
 }

@@ -23,7 +23,7 @@ interface Manner {
   /** it undoes the form encoding of Basic authentication, as RFC 6749 asks */
   decodesBasic: boolean;
   /** it names itself in the callback (RFC 9207) */
-  tellsIssuer?: boolean;
+  sendsIssuer?: boolean;
   idToken(person: Claims): Claims;
   userInfo(person: Claims): Claims;
 }
@@ -59,7 +59,7 @@ const MANNERS = {
   },
   /** Its mappers tell groups as paths, and roles inside `realm_access`. */
   keycloak: {
-    ...{ path: '/realms/lab', methods: BOTH, decodesBasic: true, tellsIssuer: true },
+    ...{ path: '/realms/lab', methods: BOTH, decodesBasic: true, sendsIssuer: true },
     idToken: ({ groups: _, roles: __, ...rest }) => rest,
     userInfo: ({ groups = [], roles, ...rest }) => ({
       ...{ ...rest, realm_access: { roles } },
@@ -104,7 +104,7 @@ export class FakeProvider {
   }
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { path, methods, tellsIssuer = false, userInfo } = this.#manner;
+    const { path, methods, sendsIssuer = false, userInfo } = this.#manner;
     const { pathname, searchParams } = new URL(request.url!.slice(path.length), this.url);
     const json = (body: object, status = 200): void => {
       response.writeHead(status, { 'content-type': 'application/json' });
@@ -117,7 +117,7 @@ export class FakeProvider {
         token_endpoint: `${this.url}/token`,
         jwks_uri: `${this.url}/keys`,
         userinfo_endpoint: `${this.url}/me`,
-        authorization_response_iss_parameter_supported: tellsIssuer,
+        authorization_response_iss_parameter_supported: sendsIssuer,
         ...(methods.length === 0 ? {} : { token_endpoint_auth_methods_supported: methods }),
       });
     else if (pathname === '/keys') {
@@ -139,7 +139,7 @@ export class FakeProvider {
     const redirect = asked.get('redirect_uri')!;
     const given = { nonce: asked.get('nonce')!, challenge: asked.get('code_challenge')!, redirect };
     this.#codes.set(code, given);
-    const issuer = this.#manner.tellsIssuer ? { iss: this.url, session_state: 'a' } : {};
+    const issuer = this.#manner.sendsIssuer ? { iss: this.url, session_state: 'a' } : {};
     return `${redirect}?${new URLSearchParams({ code, state: asked.get('state')!, ...issuer })}`;
   }
 

@@ -91,7 +91,7 @@ class Parts {
     writeFileSync(join(keys, 'tokens.json'), name);
     const leadership = new Leadership({
       ...{ data, log, voters: IDS, other: 'http://other', followMs: FOLLOW_MS },
-      tell: () => undefined,
+      notify: () => undefined,
     });
     this.#open.push(leadership);
     return { leadership, data, endpoint: `tcp://127.0.0.1:${await freePort()}` };

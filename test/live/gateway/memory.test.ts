@@ -102,17 +102,17 @@ async function notebook(idleMinutes: number, report: Partial<StateReport> = {}) 
     const types = ['stream', 'display_data', 'update_display_data'];
     return JSON.stringify(types.map((type) => client.of(cell, type)));
   };
-  const tell = (state: Partial<StateReport>): void => {
+  const notify = (state: Partial<StateReport>): void => {
     const notice = { t: 'kernel-state' as const, kernel: id, savedMs: 0, stateBytes: 1 };
     const host = kernel.members.get(kernel.executor)!.host;
     kit.controlPlane.notice(host, { ...notice, unreplicated: [], pinned: [], ...state }, []);
   };
   await run();
   await pause(100);
-  tell(report);
+  notify(report);
   const idle = (minutes: number) => kernel.own.activity.used(Date.now() - minutes * MINUTE_MS);
   idle(idleMinutes);
-  return { id, kernel, run, tell, idle };
+  return { id, kernel, run, notify, idle };
 }
 
 /** Lets other programs take all memory but `mb`, and waits for the gateway to act. */
@@ -220,7 +220,7 @@ scenario('a kernel that awaits verification gets room for a second process', {},
   const active = await notebook(0, { verification: 'passed' });
   await leave(2_500);
   assert.is(asleep(), '00');
-  active.tell({ verification: 'pending' });
+  active.notify({ verification: 'pending' });
   await until(() => asleep() === '10', 'the idle one makes room');
 });
 
@@ -249,23 +249,23 @@ scenario('a site that releases hosts keeps the hour', {}, async () => {
 });
 
 scenario('the first cell in a new process names what the old one had', {}, async () => {
-  const { id, kernel, run, tell } = await notebook(0, SOCKET);
+  const { id, kernel, run, notify } = await notebook(0, SOCKET);
   const replace = (pid: number): void => {
     const ready = { t: 'replica-ready' as const, kernel: id, member: kernel.executor, pid };
     kit.controlPlane.notice('h1', ready, []);
-    tell({});
+    notify({});
   };
   assert.not.match(await run(), 'NotebookOS');
   replace(7);
   assert.match(await run(), 'has a new process. Lost with the old process: s: socket.');
-  tell(SOCKET);
-  tell(caveat('opaque'));
+  notify(SOCKET);
+  notify(caveat('opaque'));
   replace(8);
   assert.not.match(await run(), 'NotebookOS');
-  tell({ pinned: ['the import of setup writes to a.log'], pinKinds: ['import'] });
+  notify({ pinned: ['the import of setup writes to a.log'], pinKinds: ['import'] });
   replace(9);
   assert.not.match(await run(), 'NotebookOS');
-  tell({ pinned: ['n: SyntaxError'], pinKinds: ['unverified'] });
+  notify({ pinned: ['n: SyntaxError'], pinKinds: ['unverified'] });
   replace(10);
   assert.match(
     await run(),
@@ -274,12 +274,12 @@ scenario('the first cell in a new process names what the old one had', {}, async
 });
 
 scenario('a kernel with a caveat does not move by choice', { hosts: 3, config: {} }, async () => {
-  const { kernel, run, tell } = await notebook(0, caveat('graph'));
+  const { kernel, run, notify } = await notebook(0, caveat('graph'));
   const first = kernel.executor;
   kit.controlPlane.moveEveryCell = true;
   await run();
   assert.is(kernel.executor, first);
-  tell({});
+  notify({});
   await run();
   assert.is.not(kernel.executor, first);
 });

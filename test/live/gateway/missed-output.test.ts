@@ -121,10 +121,10 @@ test('who has missed nothing that is gone is told nothing', async () => {
 test('every host of a kernel learns which replies have left', async () => {
   const kernel = await create(kit);
   const told = new Map<string, number | undefined>();
-  const tell = kit.agents.tell.bind(kit.agents);
-  kit.agents.tell = (host, notice, frames) => {
+  const notify = kit.agents.notify.bind(kit.agents);
+  kit.agents.notify = (host, notice, frames) => {
     if (notice.t === 'outputs-seen') told.set(host, notice.replied);
-    return tell(host, notice, frames);
+    return notify(host, notice, frames);
   };
   const client = new Client('s').attach(kit.controlPlane, kernel);
   await client.reply(client.run('print 1'));

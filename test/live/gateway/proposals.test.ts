@@ -21,7 +21,7 @@ test('entries of one turn are one batch, and later entries of the kernel go on',
       request: async (_host: string, request: GatewayRequest) => {
         if (request.t === 'propose') sent.push(request.entries.length);
       },
-      tell: () => true,
+      notify: () => true,
     } as Agents,
     isUp: () => true,
     isHeard: () => true,

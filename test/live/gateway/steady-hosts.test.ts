@@ -27,7 +27,7 @@ test('a host that comes and goes gets work later each time it was lost', async (
   };
   const hosts = new Hosts({
     loop: loop as unknown as CoreLoop,
-    links: { tell: none, request: async () => [] } as unknown as Agents,
+    links: { notify: none, request: async () => [] } as unknown as Agents,
     log: pino({ level: 'silent' }),
     expected: ['h1'],
     ...{ ...GATEWAY_LIMITS, suspectMs: 100, beatMs: 5, monotone: () => nowMs },

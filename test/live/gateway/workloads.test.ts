@@ -72,11 +72,12 @@ const ROW = { letters: '.w', kernel: 'k1', reason: '', host: '' };
 
 test('a player reads what is wanted; a second one of the same name is refused', async () => {
   const { ask } = await asking(await opened());
-  const tell = (json: PlayerReport) => ask('/nbos/workloads/big/report', { method: 'POST', json });
-  const first = await (await tell(report('a/1', { isFirst: true, rows: { s1: ROW } }))).json();
+  const notify = (json: PlayerReport) =>
+    ask('/nbos/workloads/big/report', { method: 'POST', json });
+  const first = await (await notify(report('a/1', { isFirst: true, rows: { s1: ROW } }))).json();
   assert.equal(first.system, { policy: 'notebookos', config: {} });
   assert.equal(first.hosts, { s1: 'host of k1' });
-  const second = await tell(report('b/2', { isFirst: true }));
+  const second = await notify(report('b/2', { isFirst: true }));
   assert.is(second.status, 409);
   assert.match((await second.json()).message, 'is being played already, by process a/1');
 
@@ -86,15 +87,15 @@ test('a player reads what is wanted; a second one of the same name is refused', 
   const change = (json: object) => ask('/nbos/workloads/big', { method: 'PATCH', json });
   assert.is((await change({ speed: 1_001 })).status, 400);
   assert.is((await change({ speed: 200, isPaused: true })).status, 200);
-  const orders = await (await tell(report('a/1'))).json();
+  const orders = await (await notify(report('a/1'))).json();
   assert.equal([orders.speed, orders.isPaused, orders.isStopped], [200, true, false]);
   assert.is((await ask('/nbos/workloads/big', { method: 'DELETE' })).status, 409);
   await change({ isStopped: true });
-  assert.ok((await (await tell(report('a/1'))).json()).isStopped);
-  await tell(report('a/1', { outcome: { state: 'stopped', reason: 'it was stopped' } }));
+  assert.ok((await (await notify(report('a/1'))).json()).isStopped);
+  await notify(report('a/1', { outcome: { state: 'stopped', reason: 'it was stopped' } }));
   const [{ state, reason }] = await (await ask('/nbos/workloads')).json();
   assert.equal([state, reason], ['stopped', 'it was stopped']);
-  assert.is((await tell(report('a/1'))).status, 409, 'it has ended');
+  assert.is((await notify(report('a/1'))).status, 409, 'it has ended');
   assert.is((await ask('/nbos/workloads/big', { method: 'DELETE' })).status, 204);
   assert.is((await ask('/nbos/workloads/big')).status, 404);
 });

@@ -57,7 +57,7 @@ export function pretendDevices(): PretendDevices {
 
 export interface DeviceContainer extends GpuUser {
   /** 'ok', or the name of the error */
-  tell(what: 'open' | 'read' | 'close', path: string): Promise<string>;
+  notify(what: 'open' | 'read' | 'close', path: string): Promise<string>;
   prioritize(): Promise<void>;
   remove(): Promise<void>;
 }
@@ -99,7 +99,7 @@ export async function deviceContainer(
   }
   return {
     ...user,
-    tell: (what, path) => asked(socket, `${what} ${path}`),
+    notify: (what, path) => asked(socket, `${what} ${path}`),
     prioritize: () => container.update({ CpuShares: 512 }),
     remove: () => container.remove({ force: true }),
   };

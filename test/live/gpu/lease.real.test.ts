@@ -33,20 +33,20 @@ testWithPart(
       const kernel = await deviceContainer(engines.all[0]!, access, engines.folder, 'k1');
       // The agent does this before a cell, and the engine must not reset the devices then.
       await kernel.prioritize();
-      assert.is(await kernel.tell('open', gpu0), 'EPERM');
-      assert.is(await kernel.tell('open', '/dev/null'), 'ok');
+      assert.is(await kernel.notify('open', gpu0), 'EPERM');
+      assert.is(await kernel.notify('open', '/dev/null'), 'ok');
 
       await access.lease(kernel, [0]);
-      assert.is(await kernel.tell('open', gpu0), 'ok');
-      assert.is(await kernel.tell('open', gpu1), 'EPERM');
+      assert.is(await kernel.notify('open', gpu0), 'ok');
+      assert.is(await kernel.notify('open', gpu1), 'EPERM');
       assert.equal(await access.usedBy([kernel]), [[0]]);
 
       await access.end(kernel, [0]);
-      assert.is(await kernel.tell('read', gpu0), 'ok', 'what is open stays so');
+      assert.is(await kernel.notify('read', gpu0), 'ok', 'what is open stays so');
       assert.equal(await access.usedBy([kernel]), [[0]]);
-      await kernel.tell('close', gpu0);
+      await kernel.notify('close', gpu0);
       assert.equal(await access.usedBy([kernel]), [[]]);
-      assert.is(await kernel.tell('open', gpu0), 'EPERM');
+      assert.is(await kernel.notify('open', gpu0), 'EPERM');
 
       await kernel.remove();
       await access.end(kernel, [0]);
@@ -80,7 +80,7 @@ testWithPart(
 
       assert.equal(one.of.take(1, [0], WHOLE), [0]);
       await one.of.open!(one.container.pid, [0]);
-      assert.is(await one.container.tell('open', gpu0), 'ok');
+      assert.is(await one.container.notify('open', gpu0), 'ok');
       one.of.release(1);
       await guard.poll();
       assert.equal(guard.gpus.keptBy('k1')?.cards, [0]);
@@ -99,7 +99,7 @@ testWithPart(
       const exit =
         'it used GPU 0, which it was never given (did a program set CUDA_VISIBLE_DEVICES, or ignore it?)';
       assert.equal(claimOf(one), { letsGo: false, exit });
-      await two.container.tell('open', gpu0);
+      await two.container.notify('open', gpu0);
       await guard.poll();
       assert.equal(guard.gpus.keptBy('k2')?.cards, [0, 1]);
       assert.is(claimOf(two), undefined);

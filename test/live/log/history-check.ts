@@ -34,7 +34,7 @@ export function checkHistory(
 ): Violation[] {
   const violations: Violation[] = [];
   const merged = merge(histories, violations);
-  const story = tell(histories, merged, options.idOf ?? (({ msgId }) => msgId));
+  const story = notify(histories, merged, options.idOf ?? (({ msgId }) => msgId));
   checkWitness(story, witness, violations);
   const known = new Set([...story.open.values(), ...story.ended, ...story.aborted]);
   for (const id of options.accepted ?? [])
@@ -78,7 +78,7 @@ interface Story {
 }
 
 /** Replays the merged log from its beginning, or from the oldest state that reaches it. */
-function tell(
+function notify(
   histories: readonly MemberHistory[],
   merged: Map<number, { entry: LogEntry }>,
   idOf: (submit: SubmitEntry) => string,

@@ -267,7 +267,7 @@ export class Host {
       devices: this.devices,
       memory: new MemoryBudget({ poolsOf: () => [this.ram], shield: () => undefined }),
       room: () => undefined,
-      tell: (notice) => {
+      notify: (notice) => {
         if (!alive()) return;
         world.told.push({ host: this.name, notice });
         world.onTold(this, notice);

@@ -135,7 +135,7 @@ bothWays('a message with frames goes both ways, after hello', async () => {
   const { client, got } = agent(links.endpoint);
   await eventually(() => hellos.length === 1);
   assert.equal(links.hosts(), ['h1']);
-  links.tell('h1', { t: 'to-kernel', kernel: 'k', member: 1, channel: 'shell' }, [
+  links.notify('h1', { t: 'to-kernel', kernel: 'k', member: 1, channel: 'shell' }, [
     Buffer.from('header'),
     Buffer.alloc(0),
     new Uint8Array([1, 2]),
@@ -179,7 +179,7 @@ test('large messages, a hello too, travel in pieces, and each piece is a sign of
   try {
     await eventually(() => hellos.length === 1);
     assert.ok(hellos[0]!.pooled[0] === large.pooled[0]);
-    links.tell('h1', { t: 'to-kernel', kernel: 'k', member: 1, channel: 'shell' }, frames);
+    links.notify('h1', { t: 'to-kernel', kernel: 'k', member: 1, channel: 'shell' }, frames);
     await eventually(() => got.length > 0);
     client.send({ t: 'from-kernel', kernel: 'k', member: 1, channel: 'shell' }, got);
     await eventually(() => outputs.length === 1);
@@ -204,7 +204,7 @@ test('an agent of version 0.1 gets a large message whole', async () => {
   older.connect(links.endpoint);
   await older.send(JSON.stringify(hello('h1')));
   await eventually(() => hellos.length === 1);
-  links.tell('h1', { t: 'gateway-beat', at: 1 }, [Buffer.alloc(3e6)]);
+  links.notify('h1', { t: 'gateway-beat', at: 1 }, [Buffer.alloc(3e6)]);
   const [, frame] = await older.receive();
   older.close();
   links.close();
@@ -383,7 +383,7 @@ bothWays('an agent that comes anew replaces its old link; one that left is notic
   first.client.close();
   second.client.close();
   await eventually(() => {
-    links.tell('h1', { t: 'gateway-beat', at: 1 });
+    links.notify('h1', { t: 'gateway-beat', at: 1 });
     return lost.length === 1;
   });
   assert.equal(links.hosts(), []);
@@ -425,7 +425,7 @@ bothWays('an answer takes the notices of its turn along, but not to an older gat
     onNotice: () => seen.push('notice'),
   }).open();
   const respond = async (request: Head): Promise<void> => {
-    for (const pooled of ['a', 'b']) link.tell({ t: 'pooled-ready', pooled });
+    for (const pooled of ['a', 'b']) link.notify({ t: 'pooled-ready', pooled });
     await Promise.resolve();
     link.answer(answerOk(request.rq!), isOlder ? { t: request.t } : request);
   };

@@ -151,7 +151,7 @@ export class Simulation {
     if (this.#chance.hits(partition)) this.#cutSome();
     if (!this.#network.whole && this.#chance.hits(heal)) {
       this.#network.heal();
-      this.#tellHosts();
+      this.#notifyHosts();
     }
     if (this.#chance.hits(transfer)) this.#eachLeader((leader) => this.#transfer(leader));
     if (this.#chance.hits(memberChange)) this.#eachLeader((leader) => this.#changeMembers(leader));
@@ -161,7 +161,7 @@ export class Simulation {
     this.#crashes++;
     member.crash();
     this.#clients.crashed(member);
-    this.#tellHosts();
+    this.#notifyHosts();
   }
 
   #destroy(member: SimMember): void {
@@ -173,7 +173,7 @@ export class Simulation {
     return this.#everMember.has(id) && !isMember(this.#config, id);
   }
 
-  #tellHosts(): void {
+  #notifyHosts(): void {
     this.#hostNews.push(this.#now + this.#plan.hostWatchInstants);
   }
 
@@ -191,7 +191,7 @@ export class Simulation {
         this.#network.cut(a, b);
         if (!oneWay) this.#network.cut(b, a);
       }
-    this.#tellHosts();
+    this.#notifyHosts();
   }
 
   #eachLeader(act: (leader: SimMember) => void): void {

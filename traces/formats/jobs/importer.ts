@@ -26,7 +26,7 @@ export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat):
   return {
     format,
     title: known.title,
-    tells: (head) => headerFor(known, head) !== undefined,
+    recognizes: (head) => headerFor(known, head) !== undefined,
     read,
   };
 }

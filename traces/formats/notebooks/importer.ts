@@ -170,6 +170,7 @@ export const notebooks: Importer = {
   format: 'notebooks',
   title: 'a folder of notebooks whose cells have recorded times',
   isAnonymous: true,
-  tells: ({ headers: [header] }) => header?.list === 'cells' && header.names.includes('cell_type'),
+  recognizes: ({ headers: [header] }) =>
+    header?.list === 'cells' && header.names.includes('cell_type'),
   read,
 };

@@ -108,7 +108,7 @@ export class GpuMeter {
     return this.#failures > 1;
   }
 
-  get tellsProcesses(): boolean {
+  get listsProcesses(): boolean {
     return this.#readings.some(({ heldMb }) => heldMb !== undefined);
   }
 

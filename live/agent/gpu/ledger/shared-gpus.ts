@@ -221,7 +221,7 @@ export class SharedGpus {
       const residents = this.#gpus.residentsOn(gpu);
       for (const kernel of residents)
         use[running.includes(kernel) ? 'runningMb' : 'idleMb'] += meter.heldMb(kernel, gpu);
-      if (meter.tellsProcesses) return use;
+      if (meter.listsProcesses) return use;
       // Without per-process figures, a GPU has one kernel at a time. Attribute all used memory to
       // that kernel.
       const part = running.length > 0 ? 'runningMb' : residents.length > 0 ? 'idleMb' : 'outsideMb';

@@ -13,7 +13,7 @@ import { fairShareFieldsOf, jobSharingOf, wantsWholeGpus } from '../request.ts';
 import { missing, resetApplied, returned } from './agents.ts';
 import { annotated, takeLoggedMeta } from './annotation.ts';
 import { dismissSurplus } from './changes.ts';
-import { type Context, tellCore } from './context.ts';
+import { type Context, notifyCore } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, evict, knownReplica, othersOf, takeNumbers } from './replica.ts';
 import { isBoundToProcess } from './status.ts';
@@ -56,7 +56,7 @@ export function beginAdoption(context: Context, reports: Reports): void {
   if (!hasMajority(reports)) kernel.life.minority = new Map(reports);
   addReplicas(context, reports);
   if (kernel.isPerCell)
-    tellCore(context, { kind: 'session-opened', session, need, gpuType, replicas: replicaCount });
+    notifyCore(context, { kind: 'session-opened', session, need, gpuType, replicas: replicaCount });
   else {
     // Register at most `replicaCount` replicas with the scheduler. Prefer the one that ran the
     // latest cell, then those whose hosts have reported them.
@@ -77,10 +77,10 @@ export function beginAdoption(context: Context, reports: Reports): void {
     }));
     const lastReplica = chosen.findIndex(({ member }) => member === kernel.executor);
     const about = { session, need, gpuType, replicas, replicaCount, lastReplica, executed };
-    tellCore(context, { kind: 'session-adopted', ...about });
+    notifyCore(context, { kind: 'session-adopted', ...about });
   }
   if (kernel.report.pinned.length > 0 || isBoundToProcess(kernel))
-    tellCore(context, pinEventOf(kernel));
+    notifyCore(context, pinEventOf(kernel));
   const own = [...reports.values()].find(({ member }) => member === kernel.executor);
   if (own?.verification !== undefined) takeStateReport(context, own);
 }
@@ -140,7 +140,7 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
   if (allocates && !hasRoomToAdopt(view.core.hosts[host]!, run.need, devices, hasClaim)) return;
   const mayShare =
     view.core.sharesGpus && devices === 0 && !wantsWholeGpus(context.kernel.meta, cell.submit);
-  tellCore(context, {
+  notifyCore(context, {
     kind: 'execution-adopted',
     ...run,
     ...place,

@@ -3,7 +3,7 @@ import type { KernelPosition, KernelReport } from '../../../wire/messages.ts';
 import type { Member } from '../life.ts';
 import { hasWantedState, isIrreplaceable } from './away.ts';
 import { dismiss, dismissSurplus, isMove } from './changes.ts';
-import { type Context, tellCore } from './context.ts';
+import { type Context, notifyCore } from './context.ts';
 import type { Of, ReplicaNotice } from './events.ts';
 import { announce, died, failed, leave, loseContainer, rest, startFailed } from './replica.ts';
 import { restarted } from './restart.ts';
@@ -186,7 +186,7 @@ export function hostLost(context: Context, { kind, replica }: Of<'host-lost' | '
   // The lost replica never became a voter, so remove it from the Raft group.
   else if (!replica.joined) dismiss(context, replica);
   if (kind === 'given-up' && container !== -1)
-    tellCore(context, { kind: 'container-lost', container });
+    notifyCore(context, { kind: 'container-lost', container });
   if (!context.kernel.hasOneLog || context.kernel.reachable(context.view.isUp).length > 0) return;
   // A migration cannot finish without its source.
   for (const target of context.kernel.members.values()) {

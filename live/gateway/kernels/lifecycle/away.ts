@@ -4,7 +4,7 @@ import { JOB_SESSION } from '../../../api/job-types.ts';
 import { lagOf } from '../../../log/pins.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
-import { ask, type Context, tellCore } from './context.ts';
+import { ask, type Context, notifyCore } from './context.ts';
 import type { Of } from './events.ts';
 import { hasLivingLog } from './status.ts';
 
@@ -138,7 +138,7 @@ export function readopt(context: Context): void {
   if (replica !== undefined && index !== -1) {
     replica.container = view.core.nextContainer;
     const { container, ready, member, host } = replica;
-    tellCore(context, {
+    notifyCore(context, {
       kind: 'replica-adopted',
       session,
       replica: index,

@@ -1,7 +1,7 @@
 import { mustStay } from '../../../../core/state/must-stay.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Change, Member } from '../life.ts';
-import { ask, type Context, tellCore } from './context.ts';
+import { ask, type Context, notifyCore } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, leave, loseContainer, othersOf, use } from './replica.ts';
 import { awaitsThirdVoter } from './resizing.ts';
@@ -201,7 +201,7 @@ export function reportJoined(context: Context): void {
     }
     context.kernel.notices.replace(newProcessNotice(context.kernel, replica.host));
     const migrationMs = context.coreMs - catchUp.at;
-    tellCore(context, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
+    notifyCore(context, { kind: 'replica-joined', container, migrationMs, stateReadMs: 0 });
     dismissSurplus(context);
   }
 }

@@ -41,7 +41,7 @@ export interface Context {
 }
 
 /** Adds an effect that sends an event to the scheduler. */
-export function tellCore({ effects }: Context, event: Occurrence): void {
+export function notifyCore({ effects }: Context, event: Occurrence): void {
   effects.push({ kind: 'tell-core', event });
 }
 

@@ -2,7 +2,7 @@ import { caveatsOf } from '../../../log/pins.ts';
 import type { Member } from '../life.ts';
 import { startRequest } from '../wake-request.ts';
 import { isMove } from './changes.ts';
-import { ask, type Context, tellCore } from './context.ts';
+import { ask, type Context, notifyCore } from './context.ts';
 import type { Of } from './events.ts';
 import { leave, rest } from './replica.ts';
 import { outstaysTimer, sleepCause } from './sleep-cause.ts';
@@ -109,7 +109,7 @@ function wake(context: Context, replica: Member): void {
   replica.rest.wokenAt = context.now;
   const request = startRequest(context.kernel, replica, { pooled });
   ask(context, replica.host, request, { kind: 'woken', replica, container: replica.container });
-  if (container !== undefined) tellCore(context, { kind: 'prewarmed-taken', container });
+  if (container !== undefined) notifyCore(context, { kind: 'prewarmed-taken', container });
 }
 
 /**
@@ -205,7 +205,7 @@ export function archiving(
     });
   } else if (kind === 'listed') {
     life.log = { is: 'archived' };
-    tellCore(context, { kind: 'kernel-stored', session, on: true });
+    notifyCore(context, { kind: 'kernel-stored', session, on: true });
     for (const replica of [...kernel.members.values()]) leave(context, replica);
     effects.push({
       kind: 'log',

@@ -2,7 +2,7 @@ import type { NbosError } from '../../../../core/errors.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
 import type { KernelWithLife } from '../kernel.ts';
 import type { Member } from '../life.ts';
-import { ask, type Context, tellCore } from './context.ts';
+import { ask, type Context, notifyCore } from './context.ts';
 import { restarted } from './restart.ts';
 import { isBoundToProcess } from './status.ts';
 import { pinEventOf } from './verification.ts';
@@ -48,14 +48,14 @@ export function announce(context: Context, replica: Member): void {
   const { container, ready } = replica;
   if (ready) use(context, replica);
   if (container === -1 || (!ready && kernel.isPerCell)) return;
-  tellCore(context, { kind: ready ? 'container-started' : 'replica-recovering', container });
+  notifyCore(context, { kind: ready ? 'container-started' : 'replica-recovering', container });
 }
 
 /** Resumes the messages, cell and restart that were waiting for a replica's process to be ready. */
 export function use(context: Context, replica: Member): void {
   const { kernel, effects } = context;
   const { life } = kernel;
-  if (isBoundToProcess(kernel)) tellCore(context, pinEventOf(kernel));
+  if (isBoundToProcess(kernel)) notifyCore(context, pinEventOf(kernel));
   effects.push({ kind: 'use', replica });
   // A per-cell kernel's log may be leaving this replica, which then gets no START. The cell waits
   // for the next replica in the same container.
@@ -112,7 +112,11 @@ export function loseContainer(context: Context, replica: Member, isFailedStart =
     return;
   }
   life.starts = life.starts.filter((start) => start.container !== container);
-  tellCore(context, { kind: 'container-lost', container, ...(isFailedStart && { isFailedStart }) });
+  notifyCore(context, {
+    kind: 'container-lost',
+    container,
+    ...(isFailedStart && { isFailedStart }),
+  });
 }
 
 /** A host could not start the replica, which counts against the host unless its user is the cause. */

@@ -7,7 +7,7 @@ import { type KernelMeta, UNFINISHED_FORK } from '../../../log/entries.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { annotated } from './annotation.ts';
-import { type Context, tellCore } from './context.ts';
+import { type Context, notifyCore } from './context.ts';
 import { leave } from './replica.ts';
 
 /**
@@ -57,7 +57,7 @@ export function resize(context: Context): void {
     for (const each of [...kernel.members.values()]) if (!each.joined) leave(context, each);
   }
   const keeps = votersOf(kernel)[0]?.container ?? -1;
-  tellCore(context, { kind: 'kernel-resized', session: session.id, replicas, keeps });
+  notifyCore(context, { kind: 'kernel-resized', session: session.id, replicas, keeps });
 }
 
 function votersOf({ members }: LiveKernel): Member[] {

@@ -1,4 +1,4 @@
-import { type Context, tellCore } from './context.ts';
+import { type Context, notifyCore } from './context.ts';
 import { isListed } from './status.ts';
 
 /**
@@ -44,6 +44,6 @@ export function beginEmpty(context: Context): void {
 export function restarted(context: Context): void {
   const { kernel, view, effects } = context;
   kernel.life.restart = undefined;
-  if (view.core.sharesGpus) tellCore(context, { kind: 'session-reset', session: kernel.session });
+  if (view.core.sharesGpus) notifyCore(context, { kind: 'session-reset', session: kernel.session });
   effects.push({ kind: 'tell-state' });
 }

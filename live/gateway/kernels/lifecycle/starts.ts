@@ -1,7 +1,7 @@
 import type { Member, Start } from '../life.ts';
 import { addresses, startRequest } from '../wake-request.ts';
 import { admit, dismiss, isMove } from './changes.ts';
-import { ask, type Context, tellCore } from './context.ts';
+import { ask, type Context, notifyCore } from './context.ts';
 import type { Of } from './events.ts';
 import { announce, evict, newReplica, rest, startFailed, use } from './replica.ts';
 import { beginRestore } from './restore.ts';
@@ -118,7 +118,7 @@ export function started(context: Context, { replica, error }: Of<'started'>): vo
   // If the new replica is a migration's target, tell the scheduler, which then orders it to join
   // the Raft group. The old replica serves until then.
   else if (isMove(context, replica))
-    tellCore(context, { kind: 'container-started', container, isLogOnly: true });
+    notifyCore(context, { kind: 'container-started', container, isLogOnly: true });
   else admit(context, replica);
 }
 

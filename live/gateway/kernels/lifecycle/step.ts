@@ -4,7 +4,7 @@ import { heartbeat, hostLost, missing, noticed, resetApplied } from './agents.ts
 import { annotated, takeLoggedMeta } from './annotation.ts';
 import { awaitExecutor, awaitHost, readopt, storeChecked } from './away.ts';
 import { changed, changeMembers, join, reportJoined } from './changes.ts';
-import { type Context, tellCore } from './context.ts';
+import { type Context, notifyCore } from './context.ts';
 import type { LifeEffect, LifeEvent, Of } from './events.ts';
 import { archiving, reconcile, restEnded, wakeFirst } from './reconcile.ts';
 import { evict, leave, newReplica } from './replica.ts';
@@ -223,7 +223,7 @@ function needed(context: Context): void {
   if (life.log.is === 'archiving') life.log = { is: 'on-hosts' };
   if (life.log.is === 'archived') {
     kernel.notices.slept(kernel.line.count > 0 || !life.beginsEmpty);
-    tellCore(context, { kind: 'kernel-stored', session, on: false });
+    notifyCore(context, { kind: 'kernel-stored', session, on: false });
   } else if (!kernel.isPerCell && kernel.front() === undefined) wakeFirst(context);
 }
 

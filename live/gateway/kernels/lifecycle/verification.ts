@@ -4,7 +4,7 @@ import type { StateReport } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
-import { ask, type Context, tellCore } from './context.ts';
+import { ask, type Context, notifyCore } from './context.ts';
 import type { Of } from './events.ts';
 import { isBoundToProcess } from './status.ts';
 
@@ -19,7 +19,7 @@ export function takeStateReport(context: Context, report: StateReport): void {
   const before = JSON.stringify(pinEventOf(kernel));
   kernel.life.report = report;
   kernel.notices.heldBy(kernel.members.get(kernel.executor), lostWithProcess(report));
-  if (JSON.stringify(pinEventOf(kernel)) !== before) tellCore(context, pinEventOf(kernel));
+  if (JSON.stringify(pinEventOf(kernel)) !== before) notifyCore(context, pinEventOf(kernel));
 }
 
 /**

@@ -104,7 +104,7 @@ export class World {
     const bound = this.#core.bind();
     if (bound === undefined) return false;
     const { cell, ticket } = bound;
-    this.#tell(cell, { kind: 'bound', execution: ticket, ticket });
+    this.#notify(cell, { kind: 'bound', execution: ticket, ticket });
     if (this.isPerCell) this.#comes = bound;
     else this.#place(cell, this.dice.between(this.dice.chance(90) ? 1 : 0, 3));
     return true;
@@ -120,14 +120,15 @@ export class World {
   }
 
   #place(cell: number, member: number): void {
-    this.#tell(cell, { kind: 'placed', member, devices: [], hasLog: this.hasLog });
+    this.#notify(cell, { kind: 'placed', member, devices: [], hasLog: this.hasLog });
   }
 
   reject(): boolean {
     const cell = this.#core.bound === undefined ? this.#core.waiting.shift() : undefined;
     const { hasLog } = this;
     const refusal = 'it fits nowhere';
-    if (cell !== undefined) this.#tell(cell, { kind: 'dismissed', execution: -2, refusal, hasLog });
+    if (cell !== undefined)
+      this.#notify(cell, { kind: 'dismissed', execution: -2, refusal, hasLog });
     return cell !== undefined;
   }
 
@@ -157,7 +158,7 @@ export class World {
     const [entry] = this.#pending;
     if (this.#log === undefined || entry?.type !== 'submit') return false;
     this.#pending.shift();
-    this.#tell(entry.cell, { kind: 'given-up', reason: 'rejected', message: 'too large' });
+    this.#notify(entry.cell, { kind: 'given-up', reason: 'rejected', message: 'too large' });
     return true;
   }
 
@@ -172,12 +173,12 @@ export class World {
     if (entry.type === 'submit' && this.#foreign.has(entry.cell))
       this.#calls.push(() => this.#fetchReport());
     else if (entry.type === 'submit')
-      this.#tell(entry.cell, { kind: 'submitted', isRepeated: entry.duplicate });
+      this.#notify(entry.cell, { kind: 'submitted', isRepeated: entry.duplicate });
     else if (entry.type === 'start') this.#started(entry);
     else if (entry.type === 'end' || entry.type === 'abort') {
       const cell = entry.type === 'end' ? entry.cell : entry.entry.cell;
       const hasOutputs = this.dice.chance(50);
-      if (entry.won) this.#tell(cell, { kind: 'decided', entry, at: this.#index, hasOutputs });
+      if (entry.won) this.#notify(cell, { kind: 'decided', entry, at: this.#index, hasOutputs });
     } else if (entry.type === 'reset') {
       this.line.epoch = Math.max(this.line.epoch, entry.epoch);
       for (const cell of [...this.cells.values()].reverse()) this.#step(cell, { kind: 'reset' });
@@ -189,8 +190,8 @@ export class World {
     const isAway = this.isPerCell && executor !== this.#member;
     this.line.epoch = Math.max(this.line.epoch, epoch);
     this.line.nextAttempt = Math.max(this.line.nextAttempt, attempt + 1);
-    if (won) this.#tell(cell, { kind: 'started', attempt, epoch, executor, isAway });
-    else this.#tell(cell, { kind: 'not-started', attempt, running });
+    if (won) this.#notify(cell, { kind: 'started', attempt, epoch, executor, isAway });
+    else this.#notify(cell, { kind: 'not-started', attempt, running });
   }
 
   end(): boolean {
@@ -218,7 +219,7 @@ export class World {
     if (run === undefined) return false;
     const { cell, attempt, epoch } = run;
     this.#stop(() => ({ v: 1, type: 'yield', cell, attempt, epoch }));
-    this.#notices.push(() => this.#tell(cell, { kind: 'yielded', attempt }));
+    this.#notices.push(() => this.#notify(cell, { kind: 'yielded', attempt }));
     return true;
   }
 
@@ -248,7 +249,7 @@ export class World {
     const lost = this.#core.lose();
     this.#comes = undefined;
     if (lost !== undefined && this.cells.get(lost.cell)?.ticket === lost.ticket)
-      this.#tell(lost.cell, { kind: 'host-lost', message: 'lost', isAlone });
+      this.#notify(lost.cell, { kind: 'host-lost', message: 'lost', isAlone });
     return lost !== undefined;
   }
 
@@ -294,7 +295,7 @@ export class World {
       if (this.#log!.running === undefined) this.#run = undefined;
   }
 
-  #tell(number: number, event: CellEvent): void {
+  #notify(number: number, event: CellEvent): void {
     const cell = this.cells.get(number);
     if (cell !== undefined) this.#step(cell, event);
   }

@@ -1,11 +1,11 @@
 import type { AgentNotice } from '../../wire/messages.ts';
-import type { Peers, Tell } from '../ports.ts';
+import type { Notify, Peers } from '../ports.ts';
 import type { Group } from '../raft/group.ts';
 
-export interface TellerDependencies {
+export interface NotifierDependencies {
   readonly group: Pick<Group, 'node' | 'leaderHost'>;
   readonly peers: Peers;
-  readonly tell: Tell;
+  readonly notify: Notify;
   readonly now: () => number;
 }
 
@@ -25,12 +25,12 @@ const KEPT_MS = 10_000;
  * them for a while, and send them if the leader is lost or cannot reach the gateway. The gateway
  * ignores duplicates.
  */
-export class Teller {
-  readonly #deps: TellerDependencies;
+export class Notifier {
+  readonly #deps: NotifierDependencies;
   readonly #kept: { readonly at: number; readonly notice: AgentNotice }[] = [];
   #askedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(deps: TellerDependencies) {
+  constructor(deps: NotifierDependencies) {
     this.#deps = deps;
   }
 
@@ -54,7 +54,7 @@ export class Teller {
 
   tick(): void {
     if (this.#kept.length === 0) return;
-    if (this.#speaks()) for (const { notice } of this.#kept.splice(0)) this.#deps.tell(notice);
+    if (this.#speaks()) for (const { notice } of this.#kept.splice(0)) this.#deps.notify(notice);
     const since = this.#deps.now() - KEPT_MS;
     while (this.#kept.length > 0 && this.#kept[0]!.at < since) this.#kept.shift();
   }
