@@ -43,7 +43,7 @@ import {
 interface Target {
   readonly host: Host;
   /** the specific GPUs that the cell needs, as a bit set; 0 for any */
-  readonly cards: number;
+  readonly gpus: number;
   /**
    * the cost of starting the cell on this host: 0 for none, 1 if the kernel's state must be loaded,
    * 2 if a replica must migrate there first
@@ -67,14 +67,14 @@ export function preemptionForWholeGpus(
     min,
   );
   if (best === undefined) return undefined;
-  const { host, cards, victims, isDue } = best;
+  const { host, gpus: gpuIds, victims, isDue } = best;
   if (victims.length === 0 && !hasReservation(state, host)) return undefined;
   // A reservation keeps freed GPUs idle until a cell has enough of them. A cell that needs one
   // particular GPU gains nothing from that.
-  const awaitsOneCell = !isDue && victims.length === 1 && countBits(cards) === 1;
+  const awaitsOneCell = !isDue && victims.length === 1 && countBits(gpuIds) === 1;
   if (awaitsOneCell && victims[0]!.need.gpuMillis >= 1000 && victims[0]!.claim === undefined)
     return undefined;
-  const needed = cards || leftWithout(claimant, host, victims).freeDevices;
+  const needed = gpuIds || leftWithout(claimant, host, victims).freeDevices;
   const gpus = victims.reduce((bits, each) => bits | devicesOf(each), needed);
   return { host, gpus, victims, isDue };
 }
@@ -105,12 +105,12 @@ function ownTargets(
     const proc = processIn(host, container);
     const isLast = index === session.lastReplica;
     const isBound = suits(proc, gpuMillis) && hasCuda(proc) && !isMovable(state, proc, gpuMillis);
-    const home: Target = { host, cards: isBound ? proc.devices : 0, effort: isLast ? 0 : 1 };
+    const home: Target = { host, gpus: isBound ? proc.devices : 0, effort: isLast ? 0 : 1 };
     const isPinned = session.pinned || (isBound && !proc.canRestart);
     if (isLast && isOpen(host) && (isPinned || awaitsOwnGpu(state, session, execution)))
       return { targets: [home], mayMigrate: false };
     targets.push(home);
-    if (isBound && proc.canRestart) targets.push({ host, cards: 0, effort: 1 });
+    if (isBound && proc.canRestart) targets.push({ host, gpus: 0, effort: 1 });
   }
   const isWhole = session.replicas.every(({ state: at }) => at !== 'recovering');
   const canMove =
@@ -130,7 +130,7 @@ function optionToResume(
 ): Option | undefined {
   const host = state.hosts[claimant.ranOn]!;
   if (!isOpen(host) || taken.has(host)) return undefined;
-  return optionAt(state, claimant, { host, cards: gpusToResume(state, claimant), effort: 0 }, min);
+  return optionAt(state, claimant, { host, gpus: gpusToResume(state, claimant), effort: 0 }, min);
 }
 
 /** The cheapest option on a host that is not `taken`, for a cell that is not suspended. */
@@ -159,7 +159,7 @@ function bestOption(
   for (const id of state.up) {
     const host = state.hosts[id]!;
     if (couldWin(host, 2) && couldHold(state, host, session) && !exceedsLimit(state, host, session))
-      consider({ host, cards: 0, effort: 2 });
+      consider({ host, gpus: 0, effort: 2 });
   }
   return best?.option;
 }
@@ -224,11 +224,11 @@ function optionAt(
 ): Option | undefined {
   const allowed =
     claimant.state === 'suspended' ? ANY_GPU : allowedGpus(state, target.host, claimant);
-  if (allowed === 0 || (target.cards & ~allowed) !== 0) return undefined;
+  if (allowed === 0 || (target.gpus & ~allowed) !== 0) return undefined;
   const runs = state.runs!.on(target.host.id);
   // The usual case for a suspended cell: the cell that has one of its GPUs may keep it.
   for (const each of runs) {
-    if ((each.devices & target.cards) === 0 || !holdsGpus(each)) continue;
+    if ((each.devices & target.gpus) === 0 || !holdsGpus(each)) continue;
     if (verdictFor(state, each, claimant, min) === 'never') return undefined;
   }
   const found = fewestVictims(
@@ -247,7 +247,7 @@ function optionAt(
         )),
   );
   if (found === undefined) return undefined;
-  const { host, cards, effort } = target;
+  const { host, gpus, effort } = target;
   const { victims, isDue } = found;
   if (
     state.lendsMemory &&
@@ -255,7 +255,7 @@ function optionAt(
     !fitsWithout(claimant, target, victims, stuckAfter(state, claimant, host, victims))
   )
     return undefined;
-  return { host, cards, effort, victims, isDue };
+  return { host, gpus, effort, victims, isDue };
 }
 
 /** The GPUs that other processes could not leave once the victims fill host memory, as a bit set. */
@@ -276,7 +276,7 @@ function stuckAfter(
  */
 function fitsWithout(
   claimant: Execution,
-  { host, cards }: Target,
+  { host, gpus }: Target,
   victims: readonly Execution[],
   stuckGpus = 0,
 ) {
@@ -290,9 +290,9 @@ function fitsWithout(
   const left = leftWithout(claimant, host, victims);
   left.freeDevices &= ~stuckGpus;
   if (!fitsIn(need, left.idle)) return false;
-  return cards === 0
+  return gpus === 0
     ? devicesServe(left, need.gpuMillis)
-    : devicesAreFree(left, need.gpuMillis, cards);
+    : devicesAreFree(left, need.gpuMillis, gpus);
 }
 
 /** What the claimant could have of the host once the victims are suspended. */

@@ -95,17 +95,17 @@ export interface Handover<P> {
 export function planHandover<P extends GpuProcess>(
   host: GpuHost<P>,
   own: P,
-  cards: readonly number[],
+  gpus: readonly number[],
   claim?: MemoryClaim,
 ): Handover<P> {
   const plan = new Plan(host, own);
-  const isSameCount = own.cards.length === cards.length;
-  const isHome = isSameCount && cards.every((gpu) => own.cards.includes(gpu));
+  const isSameCount = own.cards.length === gpus.length;
+  const isHome = isSameCount && gpus.every((gpu) => own.cards.includes(gpu));
   const canMove = isSameCount && own.state === 'parked' && host.parkedMoves;
   const survives = hasCuda(own) && (isHome || canMove);
   if (hasCuda(own) && !survives) plan.end(own);
-  if (claim !== undefined && isShareable(host.gpus[cards[0]!])) plan.makeRoom(cards[0]!, claim);
-  else for (const gpu of cards) plan.clear(gpu);
+  if (claim !== undefined && isShareable(host.gpus[gpus[0]!])) plan.makeRoom(gpus[0]!, claim);
+  else for (const gpu of gpus) plan.clear(gpu);
   if (!survives) plan.steps.push({ kind: 'load', of: own });
   else if (own.state === 'parked') plan.steps.push({ kind: 'restore', of: own });
   return { steps: plan.steps, blockers: plan.blockers, isShort: plan.isShort };

@@ -59,18 +59,18 @@ function enterRun(
   const isHome = bitsOf(own.cards, gpusFor(need.gpuMillis)) === leased;
   const stays =
     isHome && (own.state !== 'parked' || (own.devices & ~leased & ~host.freeDevices) === 0);
-  const cards = devicesIn(stays && hasCuda(own) ? own.devices : leased);
+  const gpus = devicesIn(stays && hasCuda(own) ? own.devices : leased);
   const view = gpuHostOf(state, host);
   const { claim } = execution;
   if (claim !== undefined && view.order !== undefined) {
-    const neighbours = host.processes.filter((each) => each !== own && occupies(each, cards[0]!));
+    const neighbours = host.processes.filter((each) => each !== own && occupies(each, gpus[0]!));
     execution.givingWay = neighbours.sort(view.order).map((each) => each.session);
   }
   // Plain sharing evicts no process. For a fixed fraction of a GPU, only the host's agent checks
   // whether the cell's memory fits beside the other processes.
   const isUnchecked = claim ? state.config.gpuSharing === 'plain' : need.gpuMillis < 1000;
-  const handover = planHandover(isUnchecked ? { ...view, processes: [] } : view, own, cards, claim);
-  const plan = assumeHandover(state, host, own, cards, handover);
+  const handover = planHandover(isUnchecked ? { ...view, processes: [] } : view, own, gpus, claim);
+  const plan = assumeHandover(state, host, own, gpus, handover);
   own.claim = claim;
   if (claim !== undefined && state.lendsMemory) {
     own.claim = bookingOf(claim, 0, own.keptMb);
@@ -103,7 +103,7 @@ function assumeHandover(
   state: State,
   host: Host,
   own: TrackedProcess,
-  cards: readonly number[],
+  gpus: readonly number[],
   { steps, blockers }: Handover<TrackedProcess>,
 ): GpuPlan {
   own.usedAt = -1;
@@ -122,7 +122,7 @@ function assumeHandover(
     else if (of !== own && of.savingAt !== undefined)
       of.savingAt = Math.min(of.savingAt, state.now);
   }
-  if (own.devices !== bitsOf(cards)) setGpus(own, cards);
+  if (own.devices !== bitsOf(gpus)) setGpus(own, gpus);
   return { start, steps: all.map(({ kind, of }) => ({ kind, of: of.session })) };
 }
 

@@ -7,7 +7,7 @@ import type { BenchResult } from './bench.ts';
 export async function run(): Promise<BenchResult[] | string> {
   if (missingMachine !== '') return missingMachine;
   const child = join(PROJECT_ROOT, 'dist/test/bench/live-cards-child.js');
-  const { status, output } = await onPretendMachine([child], { cards: 8 });
+  const { status, output } = await onPretendMachine([child], { gpus: 8 });
   if (status !== 0) throw new Error(output);
   return JSON.parse(output.trim().split('\n').at(-1)!) as BenchResult[];
 }

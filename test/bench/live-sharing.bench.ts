@@ -9,7 +9,7 @@ export async function run(): Promise<BenchResult[] | string> {
   if (missingMachine !== '') return missingMachine;
   if (!existsSync(join(PROJECT_ROOT, '.cache/jupyter'))) return 'run .ci/install jupyter';
   const child = join(PROJECT_ROOT, 'dist/test/bench/live-sharing-child.js');
-  const { status, output } = await onPretendMachine([child], { cards: 1 });
+  const { status, output } = await onPretendMachine([child], { gpus: 1 });
   if (status !== 0) throw new Error(output);
   return JSON.parse(output.trim().split('\n').at(-1)!) as BenchResult[];
 }

@@ -22,7 +22,7 @@ withMoves('with parkedMoves (driver 580) a parked process continues on another c
     const before = await notebook.printed(`import torch; x = torch.arange(3.).cuda(); ${PID}`);
     const own = await notebook.printed("print(__import__('os').environ['CUDA_VISIBLE_DEVICES'])");
     const held = [await host.hold(), await host.hold()];
-    await held.find(({ card }) => card !== own)!.end();
+    await held.find(({ gpu }) => gpu !== own)!.end();
     const seen = await notebook.printed(`${PID}; print(x.device, x.tolist())`);
     assert.is(seen.split('\n').slice(-2).join(), `${before},cuda:0 [0.0, 1.0, 2.0]`);
     const other = GPUS.find(({ index }) => String(index) !== own)!;

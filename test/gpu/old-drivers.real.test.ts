@@ -28,7 +28,7 @@ for (const [driver, said, off] of SAID)
       const data = mkdtempSync(join(tmpdir(), 'nbos-trial-'));
       const { output } = await onPretendMachine([...DOCTOR, '--data', data], {
         driver,
-        cardMb: 2_048,
+        gpuMb: 2_048,
       });
       const limits = await withoutFailed({}, data, pino({ level: 'silent' }));
       rmSync(data, { recursive: true });
@@ -49,7 +49,7 @@ testWithPart(
     rmSync(process.env.LD_LIBRARY_PATH + '/libcudart.so.13');
     require('node:child_process').spawnSync(process.execPath, process.argv.slice(1), { stdio: 'inherit' });`;
     const words = ['-e', script, ...DOCTOR, '--data', data, '--python', join(CUDA, 'bin/python')];
-    const { output } = await onPretendMachine(words, { cards: 1, driver: 550, cardMb: 640 });
+    const { output } = await onPretendMachine(words, { gpus: 1, driver: 550, gpuMb: 640 });
     rmSync(data, { recursive: true });
     assert.match(output, /^PROBLEM .*PyTorch failed: .*\n.*upgrade the driver/m);
     assert.not.match(output, /^ok .*torch/im);

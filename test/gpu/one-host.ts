@@ -134,7 +134,7 @@ export class OneHost {
   }
 
   /** A new notebook's cell holds one GPU until `end`; `card` is its CUDA_VISIBLE_DEVICES. */
-  async hold(): Promise<{ card: string; end(): Promise<void> }> {
+  async hold(): Promise<{ gpu: string; end(): Promise<void> }> {
     const { id, client } = await this.notebook(0);
     const code = `# nbos: gpus=1
 import os, time
@@ -142,8 +142,8 @@ print('holds', os.environ['CUDA_VISIBLE_DEVICES'] + '.', flush=True)
 time.sleep(3600)`;
     const { outputs } = client.execute(code, { limitMs: CELL_MS });
     const said = async () => /holds (\d+)[,.]/.exec(textOf(outputs))?.[1];
-    const card = await this.system.until('a neighbour holds a card', said, CELL_MS);
-    return { card, end: () => this.system.json(`/api/kernels/${id}`, { method: 'DELETE' }) };
+    const gpu = await this.system.until('a neighbour holds a card', said, CELL_MS);
+    return { gpu, end: () => this.system.json(`/api/kernels/${id}`, { method: 'DELETE' }) };
   }
 
   async stop(): Promise<void> {

@@ -18,7 +18,7 @@ testWithPart(test, missingMachine, 'a driver that cannot park gives way by resta
 testWithPart(test, missingMachine, 'a machine can be built again in its folder', () => {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
   try {
-    for (const cards of [1, 2, 3]) buildDriver(folder, { cards });
+    for (const gpus of [1, 2, 3]) buildDriver(folder, { gpus });
   } finally {
     rmSync(folder, { recursive: true });
   }

@@ -14,22 +14,22 @@ const PYTHON = join(CUDA, 'bin/python');
 export const missingMachine = whyNone();
 
 function whyNone(): string {
-  if (process.getuid?.() !== 0) return 'the device files of pretend cards need root';
+  if (process.getuid?.() !== 0) return 'the device files of pretend GPUs need root';
   if (spawnSync('cc', ['--version']).status !== 0) return 'there is no C compiler (cc)';
   return existsSync(join(CUDA, 'complete')) ? '' : '.cache/cuda is not there (.ci/install cuda)';
 }
 
 export interface MachineShape {
-  cards?: number;
+  gpus?: number;
   /** one size for all GPUs, or one for each */
-  cardMb?: number | readonly number[];
+  gpuMb?: number | readonly number[];
   /** 575 can park a process, 580 can restore it on another GPU */
   driver?: number;
 }
 
-export function buildDriver(folder: string, shape: MachineShape & { cards: number }): void {
-  const { cards, cardMb = 8_192, driver = 580 } = shape;
-  execFileSync(join(DRIVER, 'build'), [folder, PYTHON, ...[cards, cardMb, driver].map(String)]);
+export function buildDriver(folder: string, shape: MachineShape & { gpus: number }): void {
+  const { gpus, gpuMb = 8_192, driver = 580 } = shape;
+  execFileSync(join(DRIVER, 'build'), [folder, PYTHON, ...[gpus, gpuMb, driver].map(String)]);
 }
 
 /** Changes the pretend machine on which this process runs. driver/README.md lists the settings. */
@@ -44,13 +44,13 @@ export function setMachine(settings: Readonly<Record<string, number>>): void {
  */
 export async function onPretendMachine(
   words: readonly string[],
-  { cards = 2, showsOutput, ...shape }: MachineShape & { showsOutput?: boolean } = {},
+  { gpus = 2, showsOutput, ...shape }: MachineShape & { showsOutput?: boolean } = {},
   env: Record<string, string> = {},
 ): Promise<{ status: number; output: string }> {
-  const folder = mkdtempSync(join(tmpdir(), 'nbos-cards-'));
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-gpus-'));
   try {
-    buildDriver(folder, { cards, ...shape });
-    const enter = [join(DRIVER, 'enter'), folder, String(cards), process.execPath, ...words];
+    buildDriver(folder, { gpus, ...shape });
+    const enter = [join(DRIVER, 'enter'), folder, String(gpus), process.execPath, ...words];
     const child = spawn('unshare', ['--mount', '--propagation', 'slave', ...enter], {
       env: { ...process.env, NBOS_TEST_PYTHON: PYTHON, NBOS_TEST_PRETEND: '1', ...env },
       stdio: ['ignore', 'pipe', 'pipe'],

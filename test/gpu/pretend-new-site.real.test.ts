@@ -4,7 +4,7 @@ import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
 import { GATE_FILE } from './sharing-files.ts';
 
 testWithPart(test, missingMachine, 'a new site shares a pretend GPU', () =>
-  passOnPretendMachine([GATE_FILE], { cards: 1 }),
+  passOnPretendMachine([GATE_FILE], { gpus: 1 }),
 );
 
 test.run();

@@ -9,7 +9,7 @@ testWithPart(test, missingMachine, 'the tests of shared GPUs pass on the pretend
 );
 
 testWithPart(test, missingMachine, 'GPUs of different sizes are shared', () =>
-  passOnPretendMachine(['gpu/two-shared'], { cardMb: [4_096, 8_192] }),
+  passOnPretendMachine(['gpu/two-shared'], { gpuMb: [4_096, 8_192] }),
 );
 
 testWithPart(test, missingMachine, 'random days pass on a driver that cannot park', () =>

@@ -191,7 +191,7 @@ if (process.env['NBOS_TEST_PRETEND'] === '1') {
   process.exitCode = Number(faults.size > 0);
 } else {
   if (missingMachine !== '') throw new Error(missingMachine);
-  const { status, output } = await onPretendMachine(process.argv.slice(1), { cards: GPUS });
+  const { status, output } = await onPretendMachine(process.argv.slice(1), { gpus: GPUS });
   console.log(output);
   process.exitCode = status;
 }

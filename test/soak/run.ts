@@ -188,8 +188,8 @@ if (!(minutes > 0 && count >= 1) || site === undefined) {
 }
 if (missingMachine !== '') console.log(`the GPUs are simulated, and not shared: ${missingMachine}`);
 else if (!HAS_GPUS) {
-  const cardMb = Array.from({ length: hosts }, () => GPU_SIZES_MB).flat();
-  const machine = { cards: cardMb.length, cardMb, showsOutput: true };
+  const gpuMb = Array.from({ length: hosts }, () => GPU_SIZES_MB).flat();
+  const machine = { cards: gpuMb.length, gpuMb, showsOutput: true };
   process.exit((await onPretendMachine(process.argv.slice(1), machine)).status);
 }
 const workspace = mkdtempSync(join(tmpdir(), 'nbos-soak-'));

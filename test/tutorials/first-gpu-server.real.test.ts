@@ -20,13 +20,13 @@ function withoutNetwork(line: string): string {
 }
 
 /** Runs the doctor beside the service, and checks its report. Returns what it printed. */
-async function runDoctor(server: Server, line: string, cards: number): Promise<string> {
+async function runDoctor(server: Server, line: string, gpus: number): Promise<string> {
   const { status, output } = await server.try(line.slice('sudo '.length));
   const text = await server.run('cat gpu-report.json');
   const { steps, facts, simulator }: Evidence = JSON.parse(text);
   // The pretend driver computes nothing and cannot run NCCL, and the doctor must notice both.
   const failing = ['compute', 'torchrun'];
-  const lacking = cards === 1 ? ['parking', 'suspension', 'two GPUs', 'move'] : [];
+  const lacking = gpus === 1 ? ['parking', 'suspension', 'two GPUs', 'move'] : [];
   for (const { name, result } of steps) {
     if (failing.includes(name)) assert.is(result, 'failed', output);
     else assert.is(result, lacking.includes(name) ? 'skipped' : 'passed', output);
@@ -40,8 +40,8 @@ async function runDoctor(server: Server, line: string, cards: number): Promise<s
 }
 
 for (const shape of [
-  { cards: 1, driver: 550 },
-  { cards: 8, driver: 580 },
+  { gpus: 1, driver: 550 },
+  { gpus: 8, driver: 580 },
 ])
   testWithPart(test, missingServer, `as printed, with ${JSON.stringify(shape)}`, () =>
     Server.use({ ...shape, lacksPython: true }, async (server) => {
@@ -50,12 +50,12 @@ for (const shape of [
         if (step.kind !== 'command') throw new Error('expected only commands');
         const { line, shown } = step;
         if (line.startsWith('sudo nbos doctor '))
-          assertPrinted(await runDoctor(server, line, shape.cards), shown);
+          assertPrinted(await runDoctor(server, line, shape.gpus), shown);
         else {
           const printed = line.startsWith('sudo ')
             ? await server.run(withoutNetwork(line).slice('sudo '.length))
             : await server.run(line, 'ann');
-          assertPrinted(printed, shown.replace('8 GPUs', counted(shape.cards, 'GPU')));
+          assertPrinted(printed, shown.replace('8 GPUs', counted(shape.gpus, 'GPU')));
           all += printed;
         }
       }

@@ -93,7 +93,7 @@ async function follow(server: Server, browser: Browser): Promise<void> {
 }
 
 testWithPart(test, missingServer || missingChromium, 'as printed, on an installed server', () =>
-  Server.use({ cards: 2 }, async (server) => {
+  Server.use({ gpus: 2 }, async (server) => {
     await server.run(`nbos install --python /opt/lab/bin/python --url ${URL}
       useradd --create-home --shell /bin/bash ann`);
     await server.run('git init --bare /tmp/course.git', 'ann');

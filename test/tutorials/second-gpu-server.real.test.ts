@@ -47,7 +47,7 @@ async function follow(first: Server, second: Server): Promise<void> {
 }
 
 testWithPart(test, missingServer, 'as printed, and a notebook moves there and back', () => {
-  const shape = { cards: 1, mounted: scratchFolder() };
+  const shape = { gpus: 1, mounted: scratchFolder() };
   return Server.use(shape, (first) =>
     Server.use({ ...shape, name: 'gpu2' }, (second) => follow(first, second)),
   );

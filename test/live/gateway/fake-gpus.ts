@@ -45,11 +45,11 @@ export class FakeGpus {
     const before = this.#kept.get(`${host} ${kernel}`);
     this.#kept.delete(`${host} ${kernel}`);
     let mb = isResumed && before ? eachMb(before) : this.#machine.drawModelMb();
-    for (const card of cards) {
-      for (const [other] of this.#residents(host, card))
-        if (this.#freeMb(host, card) < mb && !this.#isRunning(other) && !this.park(host, other))
+    for (const gpu of cards) {
+      for (const [other] of this.#residents(host, gpu))
+        if (this.#freeMb(host, gpu) < mb && !this.#isRunning(other) && !this.park(host, other))
           this.#kept.delete(`${host} ${other}`);
-      mb = Math.max(1, Math.min(mb, this.#freeMb(host, card)));
+      mb = Math.max(1, Math.min(mb, this.#freeMb(host, gpu)));
     }
     this.#kept.set(`${host} ${kernel}`, {
       state: 'resident',
@@ -76,9 +76,9 @@ export class FakeGpus {
   report(host: string, withProcess: readonly string[]): GpuReport {
     for (const [kernel] of this.#on(host))
       if (!withProcess.includes(kernel)) this.#kept.delete(`${host} ${kernel}`);
-    const gpus = this.#machine.sizesMb[host]!.map((totalMb, card) => {
+    const gpus = this.#machine.sizesMb[host]!.map((totalMb, gpu) => {
       const use = { totalMb, runningMb: 0, idleMb: 0, outsideMb: RESERVED_MB };
-      for (const [kernel, kept] of this.#residents(host, card))
+      for (const [kernel, kept] of this.#residents(host, gpu))
         use[this.#isRunning(kernel) ? 'runningMb' : 'idleMb'] += eachMb(kept);
       return use;
     });
@@ -90,15 +90,13 @@ export class FakeGpus {
     return here.map(([key, kept]) => [key.slice(host.length + 1), kept]);
   }
 
-  #residents(host: string, card: number): [kernel: string, kept: KeptGpus][] {
-    return this.#on(host).filter(
-      ([, each]) => each.state !== 'parked' && each.cards.includes(card),
-    );
+  #residents(host: string, gpu: number): [kernel: string, kept: KeptGpus][] {
+    return this.#on(host).filter(([, each]) => each.state !== 'parked' && each.cards.includes(gpu));
   }
 
-  #freeMb(host: string, card: number): number {
-    const usableMb = this.#machine.sizesMb[host]![card]! - RESERVED_MB;
-    return this.#residents(host, card).reduce((mb, [, kept]) => mb - eachMb(kept), usableMb);
+  #freeMb(host: string, gpu: number): number {
+    const usableMb = this.#machine.sizesMb[host]![gpu]! - RESERVED_MB;
+    return this.#residents(host, gpu).reduce((mb, [, kept]) => mb - eachMb(kept), usableMb);
   }
 }
 

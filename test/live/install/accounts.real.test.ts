@@ -8,7 +8,7 @@ import { DRIVER_MISMATCH, missingServer, type Person, Server } from './server.ts
 const INSTALL = 'nbos install --python /opt/lab/bin/python';
 
 testWithPart(test, missingServer, "a class gets the machine's accounts as they are", () =>
-  Server.use({ cards: 1 }, async (server) => {
+  Server.use({ gpus: 1 }, async (server) => {
     await server.run(`
       echo 'Defaults secure_path = /sbin:/bin:/usr/sbin:/usr/bin' >/etc/sudoers
       printf 'HF_HOME=/srv/models\\nexport COURSE="ml 101"\\n' >/etc/environment
@@ -65,7 +65,7 @@ testWithPart(test, missingServer, "a class gets the machine's accounts as they a
 );
 
 testWithPart(test, missingServer, 'with a broken driver, only the cells that need a GPU wait', () =>
-  Server.use({ cards: 1 }, async (server) => {
+  Server.use({ gpus: 1 }, async (server) => {
     await server.run(`${INSTALL} --url https://gpu`);
     const [ann] = (await server.addPeople('ann')) as [Person];
     await server.cell(ann, 'x = 41');

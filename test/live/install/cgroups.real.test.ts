@@ -72,7 +72,7 @@ async function crashService(server: Server, max: Person): Promise<void> {
 }
 
 testWithPart(test, missingServer, 'users get equal shares and limits of CPU and memory', () =>
-  Server.use({ cards: 1 }, async (server) => {
+  Server.use({ gpus: 1 }, async (server) => {
     await server.run('nbos install --python /opt/lab/bin/python');
     const [ann, max] = (await server.addPeople('ann max')) as [Person, Person];
     await limitMemory(server, max);

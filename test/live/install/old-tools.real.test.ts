@@ -21,7 +21,7 @@ for (const major of [12, 18])
   });
 
 testWithPart(test, missing || missingServer, 'OpenSSL 1.1.1 and Python 3.9 are enough', () =>
-  Server.use({ cards: 1 }, async (server) => {
+  Server.use({ gpus: 1 }, async (server) => {
     const old = join(realpathSync(TOOLS), 'old/bin');
     // The installer connects to its service, so it fails with an invalid certificate.
     await server.run(`ln -s ${old}/openssl /usr/local/bin; openssl version | grep -F 1.1.1

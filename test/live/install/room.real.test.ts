@@ -25,11 +25,11 @@ async function askForRoom(server: Server, flags: string): Promise<void> {
 }
 
 testWithPart(test, missingServer, "a cell and its script get room under their user's account", () =>
-  Server.use({ cards: 1 }, (server) => askForRoom(server, '--python /opt/lab/bin/python')),
+  Server.use({ gpus: 1 }, (server) => askForRoom(server, '--python /opt/lab/bin/python')),
 );
 
 testWithPart(test, missingServer || missingEngines, 'and in a container of that account', () =>
-  Server.use({ cards: 1, hasDocker: true }, (server) => askForRoom(server, '--docker')),
+  Server.use({ gpus: 1, hasDocker: true }, (server) => askForRoom(server, '--docker')),
 );
 
 test.run();

@@ -70,7 +70,7 @@ testWithPart(
   missing,
   "a training and a job outlast the machine's routine and a neighbour",
   () =>
-    Server.use({ cards: 2 }, async (server) => {
+    Server.use({ gpus: 2 }, async (server) => {
       await server.run(`tar -C ${realpathSync(TOOLS)}/root -c . |
         tar -C / -x --keep-directory-symlink
       id sshd || useradd --system sshd; mkdir -p /run/sshd; ssh-keygen -A
@@ -118,7 +118,7 @@ testWithPart(
 );
 
 testWithPart(test, missingServer, "a user's disk space is shown and freed", () =>
-  Server.use({ cards: 1 }, async (server) => {
+  Server.use({ gpus: 1 }, async (server) => {
     await server.run(INSTALL);
     const [ann, max] = (await server.addPeople('ann max')) as [Person, Person];
     await server.run('echo {} >a.ipynb', 'ann');

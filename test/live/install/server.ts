@@ -53,7 +53,7 @@ export const missingServer =
     : '');
 
 interface ServerShape extends MachineShape {
-  cards: number;
+  gpus: number;
   /** Leaves /opt/lab for the test to make. */
   lacksPython?: boolean;
   /** A directory of this machine, which the server gets as /mnt. */
@@ -111,7 +111,7 @@ export class Server {
       [ -e ${DRIVER_MISMATCH} ] || exec ${this.#driver}/bin/nvidia-smi "$@"
       echo 'Failed to initialize NVML: Driver/library version mismatch'; exit 18`;
     const setup = `
-      for card in $(seq 0 ${shape.cards - 1}); do mknod -m 666 /dev/nvidia$card c 195 $card; done
+      for card in $(seq 0 ${shape.gpus - 1}); do mknod -m 666 /dev/nvidia$card c 195 $card; done
       echo ${shellWord(nvidiaSmi)} >/usr/local/bin/nvidia-smi
       printf '#!/bin/sh\\nexec /opt/node /opt/notebookos/dist/cli/main.js "$@"' >/usr/local/bin/nbos
       mkdir -p /opt/nbos && ln -s ${realpathSync(join(CUDA, '../lab'))} /opt/nbos/jupyterlab

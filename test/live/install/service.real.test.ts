@@ -24,7 +24,7 @@ END`;
 }
 
 testWithPart(test, missingServer, 'an installed server outlives crashes and its own removal', () =>
-  Server.use({ cards: 2 }, async (server) => {
+  Server.use({ gpus: 2 }, async (server) => {
     await server.run('useradd -m -s /bin/bash ann; chmod 700 /home/ann');
     assert.match((await server.try(INSTALL, 'ann')).output, 'needs root');
     assert.match(await server.run(`${INSTALL} --dry-run`), 'would write /etc/nbos/site.json');
@@ -93,7 +93,7 @@ testWithPart(test, missingServer, 'an installed server outlives crashes and its 
 );
 
 testWithPart(test, missingServer, 'nbos up lends the real GPUs of a new system only', () =>
-  Server.use({ cards: 1, driver: 550 }, async (server) => {
+  Server.use({ gpus: 1, driver: 550 }, async (server) => {
     await server.run('useradd -m ann; install -d -o ann /home/ann/work');
     const up = (flags: string): Promise<string> =>
       server.run(
@@ -111,7 +111,7 @@ testWithPart(test, missingServer, 'nbos up lends the real GPUs of a new system o
 );
 
 testWithPart(test, missingServer, 'the units of a gateway and of a host run a job', () =>
-  Server.use({ cards: 2 }, async (server) => {
+  Server.use({ gpus: 2 }, async (server) => {
     // As the units' first lines say, except that the host runs its kernels without Docker.
     await server.run(`
       useradd --system --home-dir /var/lib/nbos --shell /usr/sbin/nologin nbos

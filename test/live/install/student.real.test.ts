@@ -192,7 +192,7 @@ const BROWSERS = [
 
 for (const [name, missing, launch] of BROWSERS)
   testWithPart(test, MISSING || missing, `a student takes a course with only ${name}`, () =>
-    Server.use({ cards: 1 }, async (server) => {
+    Server.use({ gpus: 1 }, async (server) => {
       const token = await setUp(server);
       const open = () => launch((path) => server.onLaptop(path));
       await followLink(await open(), token, (page) =>

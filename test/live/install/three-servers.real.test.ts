@@ -93,9 +93,9 @@ testWithPart(
   'a Docker site grows to three unequal servers during a training, and works without either new one',
   () => {
     const shape = { hasDocker: true, mounted: scratchFolder() };
-    return Server.use({ ...shape, cards: 1 }, (first) =>
-      Server.use({ ...shape, name: 'gpu2', cards: 2, cardMb: 4_096 }, (gpu2) =>
-        Server.use({ ...shape, name: 'gpu3', cards: 3, cardMb: 16_384 }, (gpu3) =>
+    return Server.use({ ...shape, gpus: 1 }, (first) =>
+      Server.use({ ...shape, name: 'gpu2', gpus: 2, gpuMb: 4_096 }, (gpu2) =>
+        Server.use({ ...shape, name: 'gpu3', gpus: 3, gpuMb: 16_384 }, (gpu3) =>
           grow(first, { gpu2, gpu3 }),
         ),
       ),
