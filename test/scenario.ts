@@ -104,7 +104,11 @@ function eventOf(core: Core, command: string): Event {
       return { kind: 'device-restored', at, host: id, device: Number(second) };
     case 'open':
       return {
-        ...{ kind: 'session-opened', at, session: id, need: needOf(second!), gpuType: '' },
+        kind: 'session-opened',
+        at,
+        session: id,
+        need: needOf(second!),
+        gpuType: '',
         ...(third?.startsWith('replicas=') ? { replicas: Number(third.slice(9)) } : {}),
         ...(third === 'stored' ? { isStored: true } : {}),
       };

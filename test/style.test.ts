@@ -33,6 +33,11 @@ test('no banner comments and no notes to self', () => {
   assert.equal(wrong, []);
 });
 
+test('no object literal is spread only to keep its fields on one line', () => {
+  const wrong = ALL.filter(({ text }) => /\.\.\.\{/.test(bareCode(text))).map(({ path }) => path);
+  assert.equal(wrong, []);
+});
+
 test('names say what a thing is', () => {
   const vague = /(^|[-_./])(utils?|helpers|common|manager|misc)([-_./]|$)/i;
   const vagueNames =

@@ -139,7 +139,11 @@ export function notebookRows(
     const gpus = cell?.gpus ?? kernel?.gpus ?? notebook.gpus;
     const state = cell?.isSuspended ? 'suspended' : sleepsOr(notebook, kernel);
     return {
-      ...{ id, user, host, gpus, kernel },
+      id,
+      user,
+      host,
+      gpus,
+      kernel,
       name: nameOf(notebook),
       state: kernel?.state === 'lost-quorum' ? 'lost' : state,
       why: whyItWaits(notebook, view!, kernel),
@@ -188,7 +192,11 @@ function liveNotebook(kernel: KernelStatus): NotebookRow {
   const busy = first?.state === 'waiting' || first?.isLoading ? 'waiting' : 'running';
   const now = { 'lost-quorum': 'lost', asleep: 'asleep', idle: 'idle', busy } as const;
   return {
-    ...{ id, user, gpus, kernel, why: '' },
+    id,
+    user,
+    gpus,
+    kernel,
+    why: '',
     name: nameOf(kernel),
     state: now[state as keyof typeof now] ?? 'starting',
     host: replicas.find((each) => each.id === executor)?.host ?? '',

@@ -220,7 +220,8 @@ function newPlot(place: HTMLElement, width: number): UPlot {
   const axis = { stroke: colour('--quiet'), grid: { stroke: colour('--line'), width: 1 } };
   return new UPlot(
     {
-      ...{ width, height: HEIGHT },
+      width,
+      height: HEIGHT,
       cursor: { drag: { x: false, y: false } },
       scales: { y: { range: (_, __, max) => [0, Math.max(1, max * 1.05)] }, s: { range } },
       axes: [
@@ -237,7 +238,11 @@ function newPlot(place: HTMLElement, width: number): UPlot {
         { value: (_, at) => (at === null ? '' : momentText(at * 1000)) },
         ...LINES.map(
           ({ label, colour: name, dash, scale = 'y' }): UPlot.Series => ({
-            ...{ label, scale, width: 2, stroke: colour(name), spanGaps: true },
+            label,
+            scale,
+            width: 2,
+            stroke: colour(name),
+            spanGaps: true,
             ...(dash === undefined ? {} : { dash }),
             value: (_, value) => (value === null ? '' : value.toFixed(1)),
           }),

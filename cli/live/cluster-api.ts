@@ -41,7 +41,11 @@ export async function askCluster(
   const type = method === 'PATCH' ? 'application/merge-patch+json' : 'application/json';
   return new Promise((resolve, reject) => {
     const sent = request({
-      ...{ host, port, ca, method, path: `/api/v1/namespaces/${namespace}/${what}` },
+      host,
+      port,
+      ca,
+      method,
+      path: `/api/v1/namespaces/${namespace}/${what}`,
       headers: { authorization: `Bearer ${token!.trim()}`, 'content-type': type },
       signal: AbortSignal.timeout(ANSWER_MS),
     });

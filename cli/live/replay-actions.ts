@@ -216,7 +216,8 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
   let unopened = played.sessions.filter(({ openAtMs }) => openAtMs === 0).length;
   if (unopened === 0) clock.start();
   const player = {
-    ...{ signal, clock },
+    signal,
+    clock,
     replyTimeoutMs: REPLY_TIMEOUT_MS,
     open: async (session: PlayedSession, listener: KernelListener) => {
       const path = `replay/${reporter.name}/${session.id}.ipynb`;

@@ -42,7 +42,11 @@ export async function planCrowd(given: Arguments): Promise<void> {
   warnOfModelSize(given, layers);
   const { trace, config } = await loadRecorded(given, textOf(given, 'from'));
   const plans = await planUsers({
-    ...{ trace, policies, hosts, target, seeds },
+    trace,
+    policies,
+    hosts,
+    target,
+    seeds,
     maxWaitHours: waitMs / HOUR_MS,
     config: Object.assign({}, config, ...layers),
     signal: interruption.signal,

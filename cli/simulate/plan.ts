@@ -39,7 +39,10 @@ export async function planCapacity(given: Arguments): Promise<void> {
   const seeds = numberOf(given, 'seeds')!;
   const options = Object.assign({}, config, ...layers);
   const plans = await planHosts({
-    ...{ trace, policies, target, seeds },
+    trace,
+    policies,
+    target,
+    seeds,
     config: options,
     max: Number(max),
     signal: interruption.signal,

@@ -86,7 +86,9 @@ async function measure({ rows }: Group, warmups: Group) {
   const { policy, config } = rows[0]!.policy;
   const options = describe(config);
   return {
-    ...{ policy: String(policy), options, isDefault: options === '' },
+    policy: String(policy),
+    options,
+    isDefault: options === '',
     gpuHours: after('paid_gpu_hours'),
     boundHours: after('oracle_host_gpu_hours'),
     stateLosses: after('state_losses'),
@@ -148,12 +150,26 @@ function tableOf(settings: readonly Setting[]): Table {
     name: 'frontier',
     title: 'All settings (unbeaten: by no other of its policy, in GPU-hours and p99)',
     columns: [
-      ...['policy', 'options', 'unbeaten', 'lower_bound_multiple', 'paid_gpu_hours'],
-      ...['delay_p95_ms', 'delay_p99_ms', 'over_5s_share', 'state_losses'],
+      'policy',
+      'options',
+      'unbeaten',
+      'lower_bound_multiple',
+      'paid_gpu_hours',
+      'delay_p95_ms',
+      'delay_p99_ms',
+      'over_5s_share',
+      'state_losses',
     ],
     rows: settings.map((each) => [
-      ...[each.policy, each.options, Number(best.has(each)), each.gpuHours / each.boundHours],
-      ...[each.gpuHours, each.p95Ms, each.delayMs, each.over5s, each.stateLosses],
+      each.policy,
+      each.options,
+      Number(best.has(each)),
+      each.gpuHours / each.boundHours,
+      each.gpuHours,
+      each.p95Ms,
+      each.delayMs,
+      each.over5s,
+      each.stateLosses,
     ]),
   };
 }

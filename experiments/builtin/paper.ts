@@ -199,8 +199,16 @@ function claimTable(claims: readonly MeasuredClaim[]): Table {
     title: 'The figures of the paper beside ours (means over seeds, 95 % confidence intervals)',
     columns: ['figure', 'policy', 'unit', 'paper', 'seeds', 'ours', 'low', 'high', 'min', 'max'],
     rows: claims.map(({ claim: each, intervals: { value, min, max } }) => [
-      ...[each.figure, each.policy, unitOf(each.measure.name), paperText(each, false)],
-      ...[value.count, value.mean, value.low, value.high, min, max],
+      each.figure,
+      each.policy,
+      unitOf(each.measure.name),
+      paperText(each, false),
+      value.count,
+      value.mean,
+      value.low,
+      value.high,
+      min,
+      max,
     ]),
   };
 }

@@ -106,7 +106,10 @@ function drawFrontier(
       {
         height: 270,
         options: {
-          ...{ marginLeft: 44, marginRight: 20, marginTop: 24, marginBottom: 38 },
+          marginLeft: 44,
+          marginRight: 20,
+          marginTop: 24,
+          marginBottom: 38,
           x: {
             label: `Delay until code runs, ${delay}`,
             domain: across,
@@ -124,7 +127,11 @@ function drawFrontier(
             Plot.gridY(levels, { stroke: GRID, strokeOpacity: 1 }),
             Plot.ruleY([0], { stroke: INK, strokeWidth: 1.5, strokeDasharray: ORACLE.dash }),
             Plot.text([`lower bound: ${shortNumber(boundHours)} GPU-hours`], {
-              ...{ y: () => 0, frameAnchor: 'left', textAnchor: 'start', dx: 6, dy: 9 },
+              y: () => 0,
+              frameAnchor: 'left',
+              textAnchor: 'start',
+              dx: 6,
+              dy: 9,
               fontSize: 11,
             }),
             Plot.text(outliers.map(outlierText), { frameAnchor: 'top-right', fontSize: 11 }),

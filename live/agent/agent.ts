@@ -160,7 +160,14 @@ class RunningAgent implements Agent {
     this.#guard = guard;
     this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
     const replicas = new Replicas({
-      ...{ options, store: this.#store, peers, blobs, processes, saver, guard, notify },
+      options,
+      store: this.#store,
+      peers,
+      blobs,
+      processes,
+      saver,
+      guard,
+      notify,
       diskRoom,
       room: () => this.#link?.window.room(),
     });
@@ -176,7 +183,9 @@ class RunningAgent implements Agent {
     for (const [kernel, { code, message }] of replicas.unusable())
       notify({ t: 'replica-failed', kernel, member: 0, code, message });
     this.#vitals = new Vitals({
-      ...{ folder, log, ...this.#limits },
+      folder,
+      log,
+      ...this.#limits,
       longestSync: () => this.#store.longestSync(),
       stopped: () => replicas.stopped,
       storeLosses: () => saver?.losses ?? 0,
@@ -260,7 +269,11 @@ class RunningAgent implements Agent {
     const on = `tcp://${bracketed(reach.listen)}:`;
     const isKnown = reach.port === 0 && known.startsWith(on);
     const options: PeerOptions = {
-      ...{ host, keys, allowed, log, nearby },
+      host,
+      keys,
+      allowed,
+      log,
+      nearby,
       endpoint: isKnown ? known : `${on}${reach.port}`,
       deferred: reach.deferred,
       faults: this.#faults,
@@ -301,7 +314,10 @@ class RunningAgent implements Agent {
     const dispatcher = new Dispatcher({
       workspace,
       reportBytes: this.#limits.reportBytes,
-      ...{ replicas, processes, following, log },
+      replicas,
+      processes,
+      following,
+      log,
       grants: this.#grants,
       userGroups: this.#options.runtimes.userGroups,
       faults: this.#faults,
@@ -319,7 +335,13 @@ class RunningAgent implements Agent {
     });
     this.#dispatcher = dispatcher;
     this.#link = new GatewayLink({
-      ...{ gateway, keys, log, nearby, heldNotices, heldBytes, outputWindowBytes },
+      gateway,
+      keys,
+      log,
+      nearby,
+      heldNotices,
+      heldBytes,
+      outputWindowBytes,
       faults: this.#faults,
       hello: () => this.#hello(replicas, processes),
       onRefused: this.#options.onRefused,

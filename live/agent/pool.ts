@@ -61,7 +61,8 @@ export class Processes {
     this.#log = log;
     this.#grants = grants;
     this.environments = new EnvironmentPools({
-      ...{ runtimes, log },
+      runtimes,
+      log,
       start: (environment, user, onDeath) =>
         this.#startQueue(() => this.#prewarm(environment.spec, environment, user, onDeath)),
     });
@@ -141,7 +142,13 @@ export class Processes {
     const request = { user: user.userId, spec };
     const rights = await this.#grants?.of(request, this.#closed.signal);
     return this.#runtimes.startPooled({
-      ...{ pooled, spec, argv, env, user, rights, onDeath },
+      pooled,
+      spec,
+      argv,
+      env,
+      user,
+      rights,
+      onDeath,
       language: 'python',
       hashSeed: POOLED_HASH_SEED,
       directory: this.#folder(),

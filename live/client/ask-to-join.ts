@@ -105,7 +105,10 @@ async function post(
   signal: AbortSignal,
 ): Promise<IncomingMessage> {
   const sent = request({
-    ...{ method: 'POST', path: target.pathname, signal, createConnection: () => socket },
+    method: 'POST',
+    path: target.pathname,
+    signal,
+    createConnection: () => socket,
     headers: { host: target.host, 'content-type': 'application/json' },
   });
   sent.end(JSON.stringify(content));
@@ -121,7 +124,9 @@ async function opened(target: URL, signal: AbortSignal): Promise<Socket> {
   const host = unbracketed(target.hostname);
   if (target.protocol === 'http:') return connect({ host, port: Number(target.port || 80) });
   const socket = connectTls({
-    ...{ host, port: Number(target.port || 443), ...(isIP(host) ? {} : { servername: host }) },
+    host,
+    port: Number(target.port || 443),
+    ...(isIP(host) ? {} : { servername: host }),
     rejectUnauthorized: false,
   });
   try {

@@ -97,12 +97,22 @@ async function probeCreation(
   const system = 'doctor';
   return creationOf(
     {
-      ...{ image, system, host: system, user, network, seccomp },
+      image,
+      system,
+      host: system,
+      user,
+      network,
+      seccomp,
       limits: { cpus, memoryMb, pids, shmMb },
       gpus: { devices: [], deviceRequests: [], env: {} },
     },
     {
-      ...{ name, kind: 'probe', directory, env: {}, cwd: workspace, niced: false },
+      name,
+      kind: 'probe',
+      directory,
+      env: {},
+      cwd: workspace,
+      niced: false,
       argv: [python, '-c', PROBE, workspace, directory],
       mounts: [
         bindOf(directory),

@@ -93,7 +93,9 @@ async function containerTold(engine: Engine, id: string): Promise<Told> {
   const log = await engine.ask('its log', () => lastLines(container)).catch(() => '');
   const words = log || state.Error;
   const { cause, advice } = diagnoseExit({
-    ...{ code: state.ExitCode, outOfMemory: state.OOMKilled, words },
+    code: state.ExitCode,
+    outOfMemory: state.OOMKilled,
+    words,
   });
   const found = `${named}, ${state.FinishedAt}: ${cause}${words === '' ? '' : LAST_WORDS + words}`;
   return state.ExitCode === 0 ? ok(found) : problem(found, advice);

@@ -210,7 +210,11 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const links: AgentLinks = new AgentLinks({
     endpoint: endpointOf({ host: options.linkHost ?? '127.0.0.1', port: options.linkPort }),
     deferred: options.deferredLink,
-    ...{ keys, allowed, log, nearby: options.nearby, answerMs: limits.hostAnswerMs },
+    keys,
+    allowed,
+    log,
+    nearby: options.nearby,
+    answerMs: limits.hostAnswerMs,
     refusal: (hello) =>
       refusalOf(hello, keys, allowed, 'agent') ||
       controlPlane.hosts.rivalOf(hello) ||
@@ -289,7 +293,11 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   options.leadership?.serves(links);
   let http: HttpServer | undefined;
   const admin = new Admin({
-    ...{ controlPlane, links, policyName, version, limits },
+    controlPlane,
+    links,
+    policyName,
+    version,
+    limits,
     revokeKey: async (host) => {
       await revoke(keysFolder, host);
       links.dropRevoked(host);
@@ -306,7 +314,13 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   });
   const workloads = openWorkloads(options, controlPlane, () => [http?.url ?? '', adminToken]);
   http = await serveHttp({
-    ...{ service: controlPlane.kernels, admin, users, ...options.http, log, version, workloads },
+    service: controlPlane.kernels,
+    admin,
+    users,
+    ...options.http,
+    log,
+    version,
+    workloads,
     settings: options.settings,
     jobs,
     lab: new Lab(
@@ -325,15 +339,20 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
         log,
         rentals: controlPlane.provisioning.rentals,
       }),
-    ...{ metrics: recording.registry, workspace: options.workspace, ...ofUsers },
-    ...{ enableFaults: options.enableFaults, leadership: options.leadership },
+    metrics: recording.registry,
+    workspace: options.workspace,
+    ...ofUsers,
+    enableFaults: options.enableFaults,
+    leadership: options.leadership,
     limits: { createMs: limits.startMs + 5_000, ...options.httpLimits },
   }).catch(giveUp);
   const server = http;
   return {
-    ...{ url: server.url, port: server.port },
+    url: server.url,
+    port: server.port,
     linkPort: Number(links.endpoint.slice(links.endpoint.lastIndexOf(':') + 1)),
-    ...{ token: adminToken, admin },
+    token: adminToken,
+    admin,
     recovered: controlPlane.recovery.done,
     change: (now) => {
       for (const host of links.hosts())
@@ -572,7 +591,10 @@ function recordingOf(
   const metrics = gatewayMetrics({ registry, loop, table, hosts, refused });
   usageCounter(registry, table, () => controlPlane.quotas.history().sinceStart);
   return {
-    ...{ journal, registry, removed, drained },
+    journal,
+    registry,
+    removed,
+    drained,
     observers: [
       (event, effects) => {
         const host = event.kind === 'host-up' ? hosts.byNumber(event.host) : undefined;

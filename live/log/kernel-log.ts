@@ -414,7 +414,8 @@ export class KernelLog {
       ...(this.generation > 0 ? { generation: this.generation } : {}),
       stateSeq: this.#stateSeq,
       open: [...this.open.values()].map(({ submit, start, yields, isStopped }) => ({
-        ...{ submit, start: start ?? null },
+        submit,
+        start: start ?? null,
         ...(yields > 0 ? { yields } : {}),
         ...(isStopped && { isStopped }),
       })),

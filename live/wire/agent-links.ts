@@ -62,7 +62,12 @@ export class AgentLinks {
   async open(): Promise<this> {
     const { endpoint, keys, allowed, log, nearby } = this.#options;
     this.#server = await LinkServer.listen({
-      ...{ endpoint, keys, allowed, log, nearby, words: agentWords },
+      endpoint,
+      keys,
+      allowed,
+      log,
+      nearby,
+      words: agentWords,
       deferred: this.#options.deferred,
       onHello: (connection, head) =>
         head.t === 'hello' && this.#hello(connection, head as unknown as AgentHello),

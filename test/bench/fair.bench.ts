@@ -151,7 +151,10 @@ function shares(): BenchResult {
   const held = [...played.held].map(([user, hours]) => `${user} ${Math.round(hours)}`).sort();
   return {
     name: 'shares over a day, largest difference from the weights 1, 1, 2, 4',
-    ...{ value: 100 * worstShareError(played, weights), unit: '%', target: 10, less: true },
+    value: 100 * worstShareError(played, weights),
+    unit: '%',
+    target: 10,
+    less: true,
     note: `GPU-hours of 768: ${held.join(', ')}`,
   };
 }

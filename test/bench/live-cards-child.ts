@@ -108,7 +108,10 @@ async function sharing(): Promise<BenchResult[]> {
   return [
     {
       name: `${NOTEBOOKS} notebooks on 8 cards: cells in a rebuilt process`,
-      ...{ value: count('rebuilt_cells'), unit: 'cells', target: 0, less: true },
+      value: count('rebuilt_cells'),
+      unit: 'cells',
+      target: 0,
+      less: true,
       peer: Number(ended.live['rebuilt_cells']),
       note: `of ${NOTEBOOKS * CELLS_EACH}; the peer is parking=false`,
     },
@@ -166,8 +169,10 @@ print(took, time.time())`);
       },
       {
         name: 'lease beyond a cell that changed 1 GB, against one copy',
-        ...{ value: median(held.map((ms, at) => ms / copied[at]!)), unit: 'x' },
-        ...{ target: 1.5, less: true },
+        value: median(held.map((ms, at) => ms / copied[at]!)),
+        unit: 'x',
+        target: 1.5,
+        less: true,
         note: `${Math.round(median(held))} ms against ${Math.round(median(copied))} ms`,
       },
     ];

@@ -104,7 +104,9 @@ function sample() {
     .map((name) => statSync(join(data, name), { throwIfNoEntry: false }))
     .flatMap((found) => (found?.isFile() ? [found.size] : []));
   return {
-    ...{ cells, timers: timers.size, files: sizes.length },
+    cells,
+    timers: timers.size,
+    files: sizes.length,
     openFiles: readdirSync('/dev/fd').length,
     memoryMb: (heapUsed + arrayBuffers) / 2 ** 20,
     residentMb: rss / 2 ** 20,

@@ -32,7 +32,10 @@ export async function run(): Promise<BenchResult[] | string> {
     samples.map((sample) => sample[key].toFixed(0)).join(' → ');
   const row = (what: string, key: keyof Sample, more = ''): BenchResult => ({
     name: `${NOTEBOOKS} notebooks, a day against its first hour: ${what}`,
-    ...{ value: day[key] / hour[key], unit: 'x', target: 1.05, less: true },
+    value: day[key] / hour[key],
+    unit: 'x',
+    target: 1.05,
+    less: true,
     note: `${course(key)}${more}`,
   });
   return [

@@ -12,7 +12,8 @@ const SETTINGS = ['timeSliceMs=3000', 'parkMs=0', 'unparkMs=0', 'replicas=1'];
 function crowded(): Trace {
   const random = seedrandom('turns');
   const quick = Array.from({ length: 4 }, (_, at) => ({
-    ...{ user: `q${at}`, gpus: 1 },
+    user: `q${at}`,
+    gpus: 1,
     cells: Array.from({ length: 12 }, (_, cell) => {
       const submitMs = Math.round(LEAD_MS + 5_000 + 8_000 * (cell + 0.6 * random()));
       return [submitMs, Math.round(1_000 + 1_000 * random())] as const;

@@ -114,8 +114,12 @@ function resultsOf(
     { name: `${name}: lost`, value: lost, ...none },
     { name: `${name}: ran twice`, value: marks.length - seen.size, ...none },
     {
-      ...{ name: `${name}: longest pass elsewhere`, value: slowest, unit: 'ms' },
-      ...{ target: GOAL_MS, less: true, note: `of ${passes}` },
+      name: `${name}: longest pass elsewhere`,
+      value: slowest,
+      unit: 'ms',
+      target: GOAL_MS,
+      less: true,
+      note: `of ${passes}`,
     },
   ];
 }

@@ -28,8 +28,15 @@ const NO_EXTRAS = [
 function recorded(mb: number, brief: readonly number[] = []): string {
   const row = (kernel: number, cell: number, start: number, size: number): string =>
     JSON.stringify({
-      ...{ nbos_cells: 1, user: `u${kernel % USERS}`, kernel: `k${kernel}`, cell },
-      ...{ start: T0 + start, end: T0 + start + 3, gpu_use: 'yes', gpus: 1, gpu_mb: size },
+      nbos_cells: 1,
+      user: `u${kernel % USERS}`,
+      kernel: `k${kernel}`,
+      cell,
+      start: T0 + start,
+      end: T0 + start + 3,
+      gpu_use: 'yes',
+      gpus: 1,
+      gpu_mb: size,
     });
   const working = Array.from({ length: USERS * 40 }, (_, at) => {
     const [kernel, cell] = [at % USERS, Math.floor(at / USERS)];
@@ -103,7 +110,9 @@ test('a run that 0.4.0 made of a recorded log is still repeated', async () => {
   const path = recorded(14_000);
   const out = join(SCRATCH, 'run');
   await simulate({
-    ...{ trace: withoutGpuMemory((await loadTrace(path)).trace), policy: 'fair', out },
+    trace: withoutGpuMemory((await loadTrace(path)).trace),
+    policy: 'fair',
+    out,
     config: { hosts: 2, gpusPerHost: 2, fixed: true, schedulerRevision: 2, ...modelsOf(5) },
     provenance: {
       source: { trace: { path }, seed: 1, resample: false, policy: 'fair', policyHash: '' },

@@ -66,8 +66,15 @@ test('users pay for GPUs at the price of the host type that they run on', async 
   const trace = jobs(['a', 0, 3_600_000, 2], ['b', 0, 3_600_000, 4]);
   const revenueAt = async (pricePerHour: number): Promise<number> => {
     const type: HostType = {
-      ...{ name: 'only', gpus: 8, cpuMillis: 64_000, memoryMb: 488_000, vramMb: 128_000 },
-      ...{ gpuType: '', speed: 1, maxHosts: 2, pricePerHour },
+      name: 'only',
+      gpus: 8,
+      cpuMillis: 64_000,
+      memoryMb: 488_000,
+      vramMb: 128_000,
+      gpuType: '',
+      speed: 1,
+      maxHosts: 2,
+      pricePerHour,
     };
     const config = configFor(reservation, { hosts: 2, hostTypes: [type], fixed: true });
     return Number((await simulate({ trace, policy: reservation, config })).summary['revenue']);

@@ -42,7 +42,10 @@ export function differences(
     const cell = at + 1;
     return [
       {
-        ...{ notebook: name, cell, plain: plain[at]!.text, moved: moved[at]!.text },
+        notebook: name,
+        cell,
+        plain: plain[at]!.text,
+        moved: moved[at]!.text,
         note: notes.find((note) => isAbout(note, code)) ?? '',
         reason: known.find((each) => each.notebook === name && each.cell === cell)?.reason ?? '',
       },

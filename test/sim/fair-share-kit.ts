@@ -59,9 +59,14 @@ export function play(trace: Trace, options: PartialConfig, how: Play = {}): Play
       else if (effect.kind === 'reply') {
         const { steps, suspensions, attempt: attempts } = effect.execution;
         played.cells.push({
-          ...{ session: effect.session, status: effect.status, suspensions, attempts },
-          ...{ at: event.at, delayMs: delayOf(effect.execution) },
-          ...{ runMs: steps[STEP.run]!, suspendedMs: steps[STEP.suspended]! },
+          session: effect.session,
+          status: effect.status,
+          suspensions,
+          attempts,
+          at: event.at,
+          delayMs: delayOf(effect.execution),
+          runMs: steps[STEP.run]!,
+          suspendedMs: steps[STEP.suspended]!,
         });
       }
     if (engine !== undefined) how.onEvent?.(event, effects, engine);

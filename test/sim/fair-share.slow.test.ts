@@ -17,12 +17,18 @@ import {
 } from './fair-share-kit.ts';
 
 const ONE_HOST: PartialConfig = {
-  ...{ hosts: 1, replicas: 1, gpusPerHost: 2, loop: 'open' },
-  ...{ modelSizesMb: { model: 5_000 }, stateMedianMb: 5_000, stateSigma: 0 },
+  hosts: 1,
+  replicas: 1,
+  gpusPerHost: 2,
+  loop: 'open',
+  modelSizesMb: { model: 5_000 },
+  stateMedianMb: 5_000,
+  stateSigma: 0,
 };
 const TRAINING: Notebook = { user: 'ann', gpus: 2, cells: [[MINUTE_MS, 10 * HOUR_MS]] };
 const quickAt = (...times: number[]): Notebook => ({
-  ...{ user: 'bob', gpus: 1 },
+  user: 'bob',
+  gpus: 1,
   cells: times.map((at) => [at, 5_000] as const),
 });
 

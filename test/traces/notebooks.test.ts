@@ -17,7 +17,10 @@ const iso = (s: number): string => new Date(T0 + 1000 * s).toISOString().replace
 
 const colab = (fromS: number, toS: number, userId = '0815', status = 'ok') => ({
   executionInfo: {
-    ...{ status, timestamp: T0 + 1000 * toS, elapsed: 1000 * (toS - fromS), user_tz: -60 },
+    status,
+    timestamp: T0 + 1000 * toS,
+    elapsed: 1000 * (toS - fromS),
+    user_tz: -60,
     user: { displayName: 'Secret Name', userId: `secret${userId}` },
   },
 });
@@ -34,7 +37,10 @@ const papermill = (fromS: number, toS: number) => ({
   papermill: { start_time: iso(fromS).slice(0, -1), end_time: iso(toS).replace('Z', '+00:00') },
 });
 const cell = (metadata: object, count: number | null = null, source = 'import torch # secret') => ({
-  ...{ cell_type: 'code', execution_count: count, metadata, source: source.split(/(?<=\n)/) },
+  cell_type: 'code',
+  execution_count: count,
+  metadata,
+  source: source.split(/(?<=\n)/),
   outputs: [{ output_type: 'stream', name: 'stdout', text: ['secret'] }],
 });
 const notebook = (cells: unknown[], metadata = {}): string =>

@@ -131,8 +131,15 @@ test('DCGM with pods needs no log', async () => {
 
 test("the recorder's heartbeats and repeated files count once", async () => {
   const row = (cell: number, start: number, end: number, use = 'no', kernel = 'a') => ({
-    ...{ nbos_cells: 1, user: 'u', kernel, cell, start: T0 + start, end: T0 + end },
-    ...{ gpu_use: use, gpus: 2, gpu_mb: kernel === 'a' ? 900 : 0 },
+    nbos_cells: 1,
+    user: 'u',
+    kernel,
+    cell,
+    start: T0 + start,
+    end: T0 + end,
+    gpu_use: use,
+    gpus: 2,
+    gpu_mb: kernel === 'a' ? 900 : 0,
   });
   const rows = [row(1, 1, 1), row(2, 5, 605, 'maybe'), row(2, 5, 305, 'maybe'), row(0, 0, 3_600)];
   const loaded = await loadTrace(file('cells.jsonl', [...rows, ...rows, row(1, 0, 1, 'no', 'b')]));
@@ -158,8 +165,15 @@ for (const release of ['1d5c794e', '19b1e0f4'])
 
 test('lines that are cut off are dropped and counted on request, wherever they are', async () => {
   const row = (cell: number) => ({
-    ...{ nbos_cells: 1, user: 'u', kernel: 'a', cell, start: T0 + cell, end: T0 + cell + 1 },
-    ...{ gpu_use: 'yes', gpus: 1, gpu_mb: 1 },
+    nbos_cells: 1,
+    user: 'u',
+    kernel: 'a',
+    cell,
+    start: T0 + cell,
+    end: T0 + cell + 1,
+    gpu_use: 'yes',
+    gpus: 1,
+    gpu_mb: 1,
   });
   const cut = '{"nbos_cells": 1, "us';
   for (const at of [0, 1, 2, 3]) {

@@ -160,7 +160,10 @@ test('unfinished cells are needed until now, once each, and one for each noteboo
   const cell = (session: number) => ({ session, submittedAt: 0, gpuMillis: 2_000 });
   const none = { provisionedGpuMs: 0, boundGpuMs: 0, allocatedGpuMs: 0, demandedGpuMs: 0 };
   const stretch = (times: number[], sessions: number[]) => ({
-    ...{ epochMs: 0, sessions: [], cells: [], unfinished: sessions.map(cell) },
+    epochMs: 0,
+    sessions: [],
+    cells: [],
+    unfinished: sessions.map(cell),
     samples: times.map((at) => ({ ...none, at })),
   });
   const stretches = [stretch([0, 2_000], [0]), stretch([2_000, 4_000], [0, 1, 1])];

@@ -29,21 +29,40 @@ function told(id: string, more: Partial<HostStatus> = {}): HostStatus {
 
 function cell(more: Partial<CellView> = {}): CellView {
   return {
-    ...{ notebook: 'a', cell: 0, status: 'completed', reason: 'waited-for-gpus', host: 'h1' },
-    ...{ submittedAt: 0, endedAt: 0, gpus: 2, migrations: 0, attempt: 1, steps: [], refusals: [] },
+    notebook: 'a',
+    cell: 0,
+    status: 'completed',
+    reason: 'waited-for-gpus',
+    host: 'h1',
+    submittedAt: 0,
+    endedAt: 0,
+    gpus: 2,
+    migrations: 0,
+    attempt: 1,
+    steps: [],
+    refusals: [],
     ...more,
   };
 }
 
 function opened(id: string, more: Partial<NotebookView> = {}): NotebookView {
   return {
-    ...{ id, isKnown: true, path: `${id}.ipynb`, user: 'ann', state: 'idle', gpus: 1 },
+    id,
+    isKnown: true,
+    path: `${id}.ipynb`,
+    user: 'ann',
+    state: 'idle',
+    gpus: 1,
     replicas: [
       { host: 'h10', state: 'ready' },
       { host: 'h2', state: 'ready' },
       { host: '', state: 'missing' },
     ],
-    ...{ host: 'h2', queued: 0, openedAt: 0, executed: 0, moves: 0 },
+    host: 'h2',
+    queued: 0,
+    openedAt: 0,
+    executed: 0,
+    moves: 0,
     ...more,
   };
 }

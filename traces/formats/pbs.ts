@@ -96,7 +96,11 @@ async function read(context: ImportContext): Promise<Imported> {
   };
   const members = Object.values(COLUMNS);
   const imported = await importJobs(context, JOBS, {
-    ...{ line: 0, separator: ',', mark: '.', json: 'lines', names: Object.keys(COLUMNS) },
+    line: 0,
+    separator: ',',
+    mark: '.',
+    json: 'lines',
+    names: Object.keys(COLUMNS),
     parseLine,
     member: (job, column) => members[column]!(job),
   });

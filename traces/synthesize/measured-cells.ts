@@ -14,7 +14,27 @@ import { valueAt } from './tables.ts';
 /** Of 150 batches, 129 had one cell. */
 const BATCH_SIZES = [
   ...Array<number>(129).fill(1),
-  ...[2, 2, 2, 2, 2, 2, 3, 3, 4, 5, 10, 12, 12, 15, 17, 18, 20, 21, 25, 32, 37],
+  2,
+  2,
+  2,
+  2,
+  2,
+  2,
+  3,
+  3,
+  4,
+  5,
+  10,
+  12,
+  12,
+  15,
+  17,
+  18,
+  20,
+  21,
+  25,
+  32,
+  37,
 ];
 
 /** Run time of the first or only cell of a batch. */

@@ -129,7 +129,16 @@ export async function containersOf(place: ContainerInputs): Promise<RuntimeFacto
   const { containerFactory } = await import('../../../live/agent/container/containers.ts');
   takePrecedence();
   return containerFactory({
-    ...{ engine, image, workspace, host, user, network, gpus, hidden, waits, log },
+    engine,
+    image,
+    workspace,
+    host,
+    user,
+    network,
+    gpus,
+    hidden,
+    waits,
+    log,
     data: folder,
     named: place.kernelEnv,
     system: createHash('sha256').update(gateway).digest('hex').slice(0, 12),

@@ -28,7 +28,10 @@ export async function unixOf(data: string, cluster: ClusterFile): Promise<GrantO
     );
   const own = await gatewayAccount(accounts, SYSTEM_DIRECTORY);
   const settings = {
-    ...{ workspace, isShared, own, minUid: accounts.minUid },
+    workspace,
+    isShared,
+    own,
+    minUid: accounts.minUid,
     isContained: !hasLocalProcesses(cluster),
     hidden: ownFolders(data, store),
   };

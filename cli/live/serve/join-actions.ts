@@ -129,7 +129,11 @@ async function startJoined(
     runtimeDir: runtimeFolder(data),
     gateway: { endpoint, others, key: keys.gateway },
     keys: keys.pair,
-    ...{ allowed, reach, runtimes, workspace, log },
+    allowed,
+    reach,
+    runtimes,
+    workspace,
+    log,
     asksGrants: true,
     onHosts: ({ hosts, revoked, options }, from) => {
       allowed.learn(hosts, revoked);

@@ -197,21 +197,27 @@ export async function runGateway(
       },
       leadership: leadershipOf(described, reached.data, typed, log),
       hosts: described.hosts.map(({ id }) => id),
-      ...{ policy, policyName: described.policy },
+      policy,
+      policyName: described.policy,
       hasStore: described.store !== NO_STORE,
-      ...{ config, limits: described.limits, httpLimits: described.limits },
+      config,
+      limits: described.limits,
+      httpLimits: described.limits,
       workspace: workspaceOf(described, data, reached),
       labPlaces: labPlaces({ ...described, python }),
       specs: freshSpecs(specs, find, log),
       grants: { settings: () => grants, unix },
-      ...{ trustUsers: described.trustUsers, workloads: workloadsOf(described) },
+      trustUsers: described.trustUsers,
+      workloads: workloadsOf(described),
       refusesOpenNetworks: described.refusesOpenNetworks,
       enableFaults: described.enableFaults,
       moveEveryCell: described.moveEveryCell,
       takeGpus: described.takeGpus,
       token,
       version: version(),
-      ...{ nearby, log, onGivenUp: endProcess },
+      nearby,
+      log,
+      onGivenUp: endProcess,
     });
     const { url, port } = gateway;
     cluster = { ...cluster, python, http: { ...described.http, port } };
@@ -239,7 +245,9 @@ export async function runGateway(
     const joinsAt =
       joins === undefined ? '' : endpointOf({ ...joins, port: invitePort ?? gateway.linkPort });
     return {
-      ...{ ...system, cluster, log },
+      ...system,
+      cluster,
+      log,
       text: connectText({ ...system, cluster, replicas: config.replicas, joins: joinsAt }),
       close: async (drain) => {
         withdraw();
@@ -340,7 +348,9 @@ async function warnIfUnwritable(workspace: string, reached: string, log: Logger)
 function workspaceOf(cluster: ClusterFile, data: string, reached: Reached): WorkspaceSettings {
   const { workspace: folder, store, sharedWorkspace: isShared } = cluster;
   return {
-    ...{ folder, reached: reached.workspace, isShared },
+    folder,
+    reached: reached.workspace,
+    isShared,
     isContained: !hasLocalProcesses(cluster),
     hidden: [reached.data, ...ownFolders(data, store)],
   };
@@ -357,7 +367,10 @@ function leadershipOf(
   const pod = process.env['NBOS_POD'];
   const cluster = pod ? clusterOf(process.env, 'NBOS_POD') : undefined;
   const leadership: Leadership = new Leadership({
-    ...{ ...second, data, followMs, log },
+    ...second,
+    data,
+    followMs,
+    log,
     notify: (text) => printNote(given, text),
     onLead: () => {
       if (!pod || cluster === undefined) return;

@@ -176,7 +176,10 @@ export class BlobReceiver {
 
 function begin(from: string, kernel: string, hash: string, total: number): Arrival {
   return {
-    ...{ from, kernel, hash, total },
+    from,
+    kernel,
+    hash,
+    total,
     next: 0,
     waiting: 0,
     failed: false,

@@ -60,7 +60,12 @@ export class BlobSender {
     return new Promise((resolve, reject) => {
       const lane = this.#lane(host);
       lane.queue.push({
-        ...{ host, kernel, hash, total, resolve, reject },
+        host,
+        kernel,
+        hash,
+        total,
+        resolve,
+        reject,
         unwritten: new Map(),
         failed: undefined,
         progressAt: performance.now(),

@@ -223,7 +223,15 @@ class ContainerPlace implements KernelPlace {
       const { log } = host;
       const { memoryMb } = settings.limits;
       return new ContainerProcess({
-        ...{ ...started, engine, niced, memoryMb, sockets: folder, share, lifeline, onExit, log },
+        ...started,
+        engine,
+        niced,
+        memoryMb,
+        sockets: folder,
+        share,
+        lifeline,
+        onExit,
+        log,
       });
     } catch (error) {
       lifeline?.close();
@@ -289,7 +297,11 @@ class ContainerPlace implements KernelPlace {
     const { argv, env, cwd, reached, directory, niced, pooled } = options;
     const hasAccount = options.rights?.account !== undefined;
     return {
-      ...{ argv, env, cwd, directory, niced },
+      argv,
+      env,
+      cwd,
+      directory,
+      niced,
       name: `nbos-${system}-${host.replace(/[^\w.-]/g, '_')}-${id}`,
       kind: pooled ? 'pooled' : 'kernel',
       mounts: [

@@ -61,7 +61,8 @@ const ARCHITECTURES = ['SCMP_ARCH_X86_64', 'SCMP_ARCH_X86', 'SCMP_ARCH_X32', 'SC
 export function seccompProfile(): string {
   const allow = { action: 'SCMP_ACT_ALLOW' };
   const unless = (name: string, value: number, op: string, valueTwo = 0): object => ({
-    ...{ names: [name], ...allow },
+    names: [name],
+    ...allow,
     args: [{ index: 0, value, valueTwo, op }],
   });
   return JSON.stringify({

@@ -66,7 +66,9 @@ export class StateShare {
   folders(blobs: string): StateFolders {
     const { home, spool, shown } = this;
     return {
-      ...{ home, spool, shown },
+      home,
+      spool,
+      shown,
       inside: { home: this.#inside, shown: this.#pathInside(shown) },
       show: async ({ units }) => {
         const all = units.flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]);

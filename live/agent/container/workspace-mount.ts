@@ -113,7 +113,9 @@ export function coversOf(
   if (workspace === '' || workspaceMount !== '') return [];
   const inside = hidden.filter((folder) => reached.some((each) => folder.startsWith(each + sep)));
   return inside.map((Target) => ({
-    ...{ Type: 'tmpfs', Source: '', Target },
+    Type: 'tmpfs',
+    Source: '',
+    Target,
     // The masking tmpfs must be traversable, because the kernel's socket directory may be below it.
     TmpfsOptions: { SizeBytes: 65_536, Mode: 0o711 },
   }));

@@ -49,7 +49,9 @@ export class GpuHealth {
     this.#limits = limits;
     this.#log = log;
     this.#gpus = Array.from({ length: guard.gpus.count }, () => ({
-      ...{ latest: undefined, polls: 0, told: undefined },
+      latest: undefined,
+      polls: 0,
+      told: undefined,
     }));
   }
 

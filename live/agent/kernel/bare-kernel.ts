@@ -161,18 +161,16 @@ export class BareKernel {
       const connection = await writeConnection(directory, place.socketsOf?.(rights));
       this.#process = await place.start({
         argv: argv.map((part) => part.replaceAll('{connection_file}', connection.file)),
-        ...{
-          env,
-          cwd,
-          reached,
-          rights,
-          hostPython,
-          group,
-          directory,
-          niced,
-          pooled,
-          logBytes: limits.processLogBytes,
-        },
+        env,
+        cwd,
+        reached,
+        rights,
+        hostPython,
+        group,
+        directory,
+        niced,
+        pooled,
+        logBytes: limits.processLogBytes,
         lacksHelper: !this.#options.python,
         onExit: (exit, isOutOfMemory) => void this.#exited(exit, isOutOfMemory),
       });

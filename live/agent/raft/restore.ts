@@ -96,8 +96,12 @@ async function beginAs(
   const index = Math.max(beyond, table?.index ?? 0) + BEYOND;
   // Clear the pins (the reasons to keep the kernel's process), because that process is gone.
   const state = {
-    ...{ ...log.state(), meta, applied: index, ...NO_PINS },
-    ...{ saved: table?.index ?? 0, generation },
+    ...log.state(),
+    meta,
+    applied: index,
+    ...NO_PINS,
+    saved: table?.index ?? 0,
+    generation,
   };
   await beginAlone(logs, { meta, member, host, index, term: 1, nextTerm: 1 }, state);
   return { index: table?.index ?? -1, store: source?.name ?? '' };

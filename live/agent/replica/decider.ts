@@ -114,7 +114,11 @@ export class Decider {
       });
     const { cell, attempt, epoch } = start;
     const entry: EndEntry = {
-      ...{ v: 1, type: 'end', cell, attempt, epoch },
+      v: 1,
+      type: 'end',
+      cell,
+      attempt,
+      epoch,
       reply: replyOf(reply, limits.replyBytes, start.count),
       lastOutput: outputs.lastOfCell,
       ...whole,

@@ -257,7 +257,8 @@ export class Replicas {
       if (before === undefined) await this.#purge(kernel);
       await blobs.prepare(kernel);
       const ground: Ground = {
-        ...{ host: options.host, logs: store },
+        host: options.host,
+        logs: store,
         fetch: (files) => blobs.fetchStored(kernel, files),
         clear: async () => {
           await this.#setAside(kernel);
@@ -437,7 +438,14 @@ export class Replicas {
     this.#pooled.set(kernel, pooled);
     const replica = await options.openReplica(
       {
-        ...{ kernel, store, peers, blobs, niced, saver, room, devices: guard.devicesOf(kernel) },
+        kernel,
+        store,
+        peers,
+        blobs,
+        niced,
+        saver,
+        room,
+        devices: guard.devicesOf(kernel),
         memory: this.#memory,
         rests: this.#resting.has(kernel),
         notify: (notice, frames) => {

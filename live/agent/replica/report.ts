@@ -85,7 +85,12 @@ export class Reporter {
     const { first, next, seen } = outputs;
     return {
       ...this.position(),
-      ...{ meta, epoch, executor, nextCell, nextAttempt, count },
+      meta,
+      epoch,
+      executor,
+      nextCell,
+      nextAttempt,
+      count,
       members: group.members,
       leader: group.node.leader,
       ...(resetAt > 0 ? { resetAt } : {}),

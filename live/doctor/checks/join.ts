@@ -62,8 +62,11 @@ function unreached(host: string, port: number): Promise<string> {
  */
 async function admittedTold(endpoint: string, { pair, gateway }: HostKeys): Promise<Told> {
   const socket = new Dealer({
-    ...{ linger: 0, ipv6: await needsIpv6(endpoint), curveServerKey: gateway },
-    ...{ curvePublicKey: pair.publicKey, curveSecretKey: pair.secretKey },
+    linger: 0,
+    ipv6: await needsIpv6(endpoint),
+    curveServerKey: gateway,
+    curvePublicKey: pair.publicKey,
+    curveSecretKey: pair.secretKey,
   });
   const refused = `${endpoint} refuses this host`;
   const wrong = 'The keys belong to another gateway: copy new ones from nbos keys.';

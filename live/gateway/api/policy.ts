@@ -36,8 +36,12 @@ async function policyOf(parts: Parts): Promise<string> {
 async function bundleOf(file: string): Promise<Uint8Array> {
   const { build } = await import('esbuild');
   const { outputFiles } = await build({
-    ...{ entryPoints: [file], bundle: true, format: 'esm', minify: true },
-    ...{ write: false, logLevel: 'silent' },
+    entryPoints: [file],
+    bundle: true,
+    format: 'esm',
+    minify: true,
+    write: false,
+    logLevel: 'silent',
   });
   return outputFiles[0]!.contents;
 }

@@ -139,7 +139,11 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     apps.dropUser(user);
   };
   const app = httpApp({
-    ...{ ...options, ...shared, streams, basePath, registry: options.metrics },
+    ...options,
+    ...shared,
+    streams,
+    basePath,
+    registry: options.metrics,
     files,
     apps,
     signIn: settings && new SignIn({ settings, users, accounts, admission, limits }),

@@ -281,7 +281,9 @@ export function decidedCell(
   );
   const attempt = entry.type === 'end' ? entry.attempt : entry.entry.attempt;
   return Object.assign(cell, {
-    ...{ state: 'accepted', attempt, count },
+    state: 'accepted',
+    attempt,
+    count,
     executor: kernel.executor,
     decidedAt: at ?? 0,
   });

@@ -124,11 +124,14 @@ export type CellEffect =
 
 const STOPPED: CellEffect = {
   kind: 'stop-queue',
-  ...{ first: 'stop-on-error', behind: 'stop-on-error', message: 'a cell before it failed' },
+  first: 'stop-on-error',
+  behind: 'stop-on-error',
+  message: 'a cell before it failed',
 };
 const INTERRUPTED: CellEffect = {
   kind: 'stop-queue',
-  ...{ first: 'interrupted', behind: 'stop-on-error' },
+  first: 'interrupted',
+  behind: 'stop-on-error',
   message: 'interrupted while it waited; nothing of it ran',
 };
 /** Ends a waiting cell that the log has marked as queued behind a failed one. */

@@ -87,7 +87,8 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
   };
   const routes = ['/api/contents', '/api/contents/:path{.+}'].flatMap((path) =>
     methods.map((method) => ({
-      ...{ method, path },
+      method,
+      path,
       handle: (context: ApiContext) => queue.take(context, () => answer(method, context)),
     })),
   );
@@ -113,7 +114,8 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
       }),
   };
   const trash = (['GET', 'DELETE'] as const).map((method) => ({
-    ...{ method, path: '/nbos/trash' },
+    method,
+    path: '/nbos/trash',
     handle: (context: ApiContext) =>
       queue.take(context, async () =>
         answerOfTrash(context, await files.of(context.get('user')), limits.folderEntries),

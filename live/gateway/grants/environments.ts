@@ -24,7 +24,10 @@ export function specsOf(environments: Environments): KernelSpecs['specs'] {
   const specs = Object.entries(environments).map(([name, environment]) => {
     const { displayName = name, env, gpus, gpuType, image, prewarm } = environment;
     const spec = {
-      ...{ argv: argvOf(environment), env, display_name: displayName, language: 'python' },
+      argv: argvOf(environment),
+      env,
+      display_name: displayName,
+      language: 'python',
       interrupt_mode: 'message',
       metadata: { debugger: true, nbos: { gpus, gpuType, image } },
     };

@@ -30,8 +30,17 @@ const MAX_LINES = 200;
 const LINE_LENGTH = 500;
 /** Variables that the command inherits, besides NBOS_PROVISION_*. None is a NotebookOS secret. */
 const INHERITED = [
-  ...['PATH', 'HOME', 'USER', 'LOGNAME', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR', 'XDG_RUNTIME_DIR'],
-  ...['SSH_AUTH_SOCK', 'DOCKER_HOST'],
+  'PATH',
+  'HOME',
+  'USER',
+  'LOGNAME',
+  'LANG',
+  'LC_ALL',
+  'TZ',
+  'TMPDIR',
+  'XDG_RUNTIME_DIR',
+  'SSH_AUTH_SOCK',
+  'DOCKER_HOST',
 ];
 const OWN_PREFIX = 'NBOS_PROVISION_';
 

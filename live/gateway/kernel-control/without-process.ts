@@ -12,8 +12,11 @@ type Contents = Record<string, (request: Record<string, unknown>, kernel: LiveKe
 const ANSWERS: Contents = {
   kernel_info_request: (_, { meta }) => infoOf(meta.language),
   complete_request: ({ cursor_pos: at }) => ({
-    ...{ status: 'ok', matches: [], metadata: {} },
-    ...{ cursor_start: numberOf(at), cursor_end: numberOf(at) },
+    status: 'ok',
+    matches: [],
+    metadata: {},
+    cursor_start: numberOf(at),
+    cursor_end: numberOf(at),
   }),
   inspect_request: () => ({ status: 'ok', found: false, data: {}, metadata: {} }),
   is_complete_request: () => ({ status: 'unknown' }),

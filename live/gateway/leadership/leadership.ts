@@ -109,7 +109,11 @@ export class Leadership {
       this.#campaignUntil = performance.now() + followMs + randomInt(Math.ceil(followMs));
     };
     const standby = await Standby.open({
-      ...{ ...at, data, keys, log, onHello },
+      ...at,
+      data,
+      keys,
+      log,
+      onHello,
       refusal: this.#refusal,
     });
     this.#links = standby.links;

@@ -39,7 +39,10 @@ export class Standby {
     const server = await refusing(http, refusal);
     try {
       const links = await new AgentLinks({
-        ...{ endpoint, keys, allowed, log },
+        endpoint,
+        keys,
+        allowed,
+        log,
         refusal: (hello) => refusalOf(hello, keys, allowed, 'agent'),
         onHello,
         // A standby ignores notices, because hosts report everything again once a gateway leads.

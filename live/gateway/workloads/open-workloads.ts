@@ -39,7 +39,10 @@ export function openWorkloads(
       return kernel?.members.get(kernel.executor)?.host ?? '';
     },
     system: { policy: policyName, config: { ...config } },
-    ...{ program, address, limits, log },
+    program,
+    address,
+    limits,
+    log,
   });
 }
 

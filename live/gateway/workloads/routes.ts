@@ -165,7 +165,8 @@ function refused(max: number): Refusal {
   const size = `${Math.round(max / 1024 / 1024)} MiB`;
   const hint = 'Put it into a folder that the gateway is given with --traces, or raise traceBytes.';
   return new Refusal(413, `A trace that is uploaded may have ${size}`, {
-    ...{ reason: hint, extra: { code: 'request-invalid', hint } },
+    reason: hint,
+    extra: { code: 'request-invalid', hint },
     headers: { connection: 'close' },
   });
 }

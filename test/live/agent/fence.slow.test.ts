@@ -47,7 +47,9 @@ class Host implements Savable {
     };
     const say = (): void => undefined;
     this.saver = new Saver({
-      ...{ store: this.store, blobs: blobs as Blobs, log: { info: say, warn: say } },
+      store: this.store,
+      blobs: blobs as Blobs,
+      log: { info: say, warn: say },
       now: () => performance.now(),
       // As much is removed as may be.
       limits: { garbageBytes: 0, graceMs: 0 },
@@ -107,11 +109,17 @@ class Host implements Savable {
       },
     } as unknown as LogStore;
     const beginning = {
-      ...{ meta: { ...metaOf(K), name: this.name }, member: 2, beyond: 0, after: 0 },
-      ...{ empty: false, waiting: [] },
+      meta: { ...metaOf(K), name: this.name },
+      member: 2,
+      beyond: 0,
+      after: 0,
+      empty: false,
+      waiting: [],
     };
     const ground = {
-      ...{ host: this.name, logs, clear: async () => undefined },
+      host: this.name,
+      logs,
+      clear: async () => undefined,
       fetch: (files: Parameters<typeof readAll>[1]) => readAll(this.store, files),
     };
     try {

@@ -12,7 +12,8 @@ function host(size: number, running: number) {
   const cell = { attempt: 1, executor: 1 };
   const report = (open: object[]) => ({ member: 1, open }) as unknown as KernelReport;
   const host = {
-    ...{ size, running },
+    size,
+    running,
     reports: () => (host.running > 0 ? [report([cell])] : [report([{ ...cell, executor: 2 }])]),
   };
   return host;

@@ -40,8 +40,12 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
     const keys = newKeyPair();
     const got: Host['got'] = [];
     const links = await new AgentLinks({
-      ...{ endpoint: 'tcp://127.0.0.1:0', keys, allowed: { nameOf: () => 'h1' }, log },
-      ...{ onHello: () => undefined, onLost: () => undefined },
+      endpoint: 'tcp://127.0.0.1:0',
+      keys,
+      allowed: { nameOf: () => 'h1' },
+      log,
+      onHello: () => undefined,
+      onLost: () => undefined,
       onNotice: (_host, notice, frames) => {
         if (notice.t !== 'output') return;
         const { content, parent } = jupyterOf(frames)!;
@@ -51,7 +55,11 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
     const faults = new LinkFaults(() => undefined);
     const link: GatewayLink = new GatewayLink({
       gateway: { endpoint: links.endpoint, key: keys.publicKey },
-      ...{ keys: newKeyPair(), log, faults, heldNotices: 10, heldBytes: 10 },
+      keys: newKeyPair(),
+      log,
+      faults,
+      heldNotices: 10,
+      heldBytes: 10,
       outputWindowBytes: 1e6,
       hello: () => ({ ...HELLO, ...CAPACITY, kernels: [], pooled: [] }),
       onMessage: (request) =>
@@ -62,7 +70,11 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
       const outputs = new KernelOutputs(join(folder, kernel), 0, limits);
       kept.push(outputs);
       const gate = new OutputGate({
-        ...{ kernel, member: 1, outputs, log, room: () => link.window.room() },
+        kernel,
+        member: 1,
+        outputs,
+        log,
+        room: () => link.window.room(),
         notify: (notice, frames) => link.notify(notice, frames),
       });
       for (let line = 0; line < lines; line++) gate.add(streamNote(LINE, bytesOf(PARENT), kernel));

@@ -67,7 +67,10 @@ test('raft messages arrive as they were, in order, with their payloads', async (
     ]),
     heartbeat(1),
     {
-      ...{ from: 1, to: 2, term: 2, type: 'snapshot' },
+      from: 1,
+      to: 2,
+      term: 2,
+      type: 'snapshot',
       snapshot: { v: 1, index: 4, term: 1, config, data: 'the state' },
     } as Message,
   ];

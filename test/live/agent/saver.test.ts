@@ -47,8 +47,12 @@ class Kernel implements Savable {
     const blob = { hash, bytes, mac: '' };
     const skeleton = { hash: 'f'.repeat(64), bytes: 1, mac: '', inline: 'eA==' };
     const unit: Unit = {
-      ...{ id: name, version: this.log.applied, kind: 'names', names: [name] },
-      ...{ skeleton, buffers: [blob] },
+      id: name,
+      version: this.log.applied,
+      kind: 'names',
+      names: [name],
+      skeleton,
+      buffers: [blob],
     };
     const delta = { units: [unit], dropped: [], unreplicated: [], pinned: [], stateBytes: bytes };
     this.log.apply(this.log.applied + 1, { v: 1, type: 'state', epoch: this.log.epoch, delta });
@@ -100,7 +104,9 @@ class SaverWorld {
     };
     const say = (_: object, message: string): void => void this.said.push(message);
     this.saver = new Saver({
-      ...{ store: this.store, blobs: blobs as Blobs, log: { info: say, warn: say } },
+      store: this.store,
+      blobs: blobs as Blobs,
+      log: { info: say, warn: say },
       now: () => this.now,
       limits: { garbageBytes: 1_000 },
     });

@@ -33,7 +33,10 @@ testWithPart(test, MISSING, 'keys that lie in a checkout do not get into an imag
     const tar = spawn('cat', { stdio: ['pipe', 'pipe', 'inherit'] });
     tar.stdin.end(sent);
     const answer = await docker.buildImage(tar.stdout, {
-      ...{ t: TAG, dockerfile: 'live/swarm/Dockerfile', target: 'files', networkmode: 'none' },
+      t: TAG,
+      dockerfile: 'live/swarm/Dockerfile',
+      target: 'files',
+      networkmode: 'none',
       buildargs: { BASE: BOOTSTRAPPED_BASE },
     });
     const said = await text(answer);

@@ -221,7 +221,12 @@ containerTest('an agent that is not root has kernels of its own user', async () 
   const argv = ['--import', 'tsx', '--input-type=module', '-e', program];
   const env = { PATH: process.env['PATH'], HOME: root, NBOS_TEST_ENGINE: engine };
   const agent = spawnSync(process.execPath, argv, {
-    ...{ cwd: PROJECT_ROOT, env, uid: OTHER_USER, gid, encoding: 'utf8', timeout: 60_000 },
+    cwd: PROJECT_ROOT,
+    env,
+    uid: OTHER_USER,
+    gid,
+    encoding: 'utf8',
+    timeout: 60_000,
   });
   assert.is(agent.stdout.trim(), `${OTHER_USER}`, agent.stderr);
 });

@@ -41,8 +41,17 @@ async function failureOf(failing: Promise<unknown>): Promise<NbosError> {
 
 const LIMITS = { cpus: 0, memoryMb: 0, pids: 0, shmMb: 0 };
 const HOST = {
-  ...{ image: 'i', workspace: '/w', workspaceMount: '', host: 'h1', system: 's', user: '' },
-  ...{ network: 'none', limits: LIMITS, quotaBytes: 0, gpus: undefined, engine: '' },
+  image: 'i',
+  workspace: '/w',
+  workspaceMount: '',
+  host: 'h1',
+  system: 's',
+  user: '',
+  network: 'none',
+  limits: LIMITS,
+  quotaBytes: 0,
+  gpus: undefined,
+  engine: '',
   log: { info: () => {}, warn: () => {} },
 };
 
@@ -102,7 +111,9 @@ test('workspaces, what is hidden in them, users', async () => {
   assert.equal(bound, { Type: 'bind', Source: '/w', Target: '/w', ReadOnly: false });
   const [nfs] = await workspaceMountOf({ ...HOST, workspaceMount: 'nfs:server:/exports/w' });
   assert.equal(nfs?.VolumeOptions?.DriverConfig?.Options, {
-    ...{ type: 'nfs', o: 'addr=server,rw', device: ':/exports/w' },
+    type: 'nfs',
+    o: 'addr=server,rw',
+    device: ':/exports/w',
   });
   assert.is(nfs?.Target, '/w');
   const [volume] = await workspaceMountOf({ ...HOST, workspaceMount: 'volume:shared' });
@@ -136,8 +147,14 @@ test('no option of a container opens it', () => {
   const { HostConfig, User, Entrypoint, Cmd } = creationOf(
     { ...settings, user: '1000:1000' },
     {
-      ...{ name: 'n', kind: 'kernel', argv: KERNEL_ARGV, env: {}, cwd: '/w', directory: '/d' },
-      ...{ mounts: [], niced: false },
+      name: 'n',
+      kind: 'kernel',
+      argv: KERNEL_ARGV,
+      env: {},
+      cwd: '/w',
+      directory: '/d',
+      mounts: [],
+      niced: false,
     },
   );
   assert.equal([User, Entrypoint, Cmd?.[0]], ['1000:1000', ['python3'], '-m']);

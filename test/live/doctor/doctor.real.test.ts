@@ -45,7 +45,9 @@ async function importImage(
 /** The end of a container of the usual image that runs Python code. */
 async function endOf(machine: TestEngine, code: string): Promise<Finding> {
   const container = await machine.docker.createContainer({
-    ...{ Image: DEFAULT_IMAGE, Entrypoint: ['python3'], Cmd: ['-c', code] },
+    Image: DEFAULT_IMAGE,
+    Entrypoint: ['python3'],
+    Cmd: ['-c', code],
     HostConfig: {
       Init: true,
       NetworkMode: 'none',

@@ -49,7 +49,10 @@ test('a Node that the dependencies do not support is a problem', () => {
 test('a check that throws, hangs or rests on one that failed does not end the others', async () => {
   const applies = (): boolean => true;
   const check = (name: string, run: Check['run'], after = ''): Check => ({
-    ...{ name, applies, run, after },
+    name,
+    applies,
+    run,
+    after,
   });
   const checks = [
     check('throws', () => Promise.reject(new NbosError('disk-full', 'it is full', 'Make room.'))),
@@ -59,7 +62,8 @@ test('a check that throws, hangs or rests on one that failed does not end the ot
   ];
   const seen: string[] = [];
   const findings = await examine(subjectWith({}), ({ check: name }) => seen.push(name), {
-    ...{ checks, limitMs: 50 },
+    checks,
+    limitMs: 50,
   });
   assert.equal(seen, ['throws', 'hangs', 'ends']);
   const full = { check: 'throws', ...problem('disk-full: it is full', 'Make room.') };
@@ -183,8 +187,16 @@ testWithPart(test, missingRoot, 'homes that other users can enter', async () => 
 });
 
 const PROBED: Probed = {
-  ...{ python: '3.11.2', ipykernel: '6.17.0', uid: 1000, libc: 'glibc 2.36', linux: '6.8.0' },
-  ...{ write: '', lock: '', pages: '', socket: '', shmMb: 64 },
+  python: '3.11.2',
+  ipykernel: '6.17.0',
+  uid: 1000,
+  libc: 'glibc 2.36',
+  linux: '6.8.0',
+  write: '',
+  lock: '',
+  pages: '',
+  socket: '',
+  shmMb: 64,
 };
 
 test('what a probe found in an image', () => {
@@ -230,7 +242,9 @@ test('a gateway lets in whose key it knows, and is not told anything', async () 
   await allow(keys, 'h9', known.publicKey);
   const hellos: string[] = [];
   const links = await new AgentLinks({
-    ...{ endpoint: 'tcp://127.0.0.1:0', keys: own, allowed: new AllowList(keys) },
+    endpoint: 'tcp://127.0.0.1:0',
+    keys: own,
+    allowed: new AllowList(keys),
     log: pino({ level: 'silent' }),
     onHello: (host) => hellos.push(host),
     onNotice: () => undefined,

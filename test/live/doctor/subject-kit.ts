@@ -8,8 +8,17 @@ import type { Subject } from '../../../live/doctor/subject.ts';
 /** A host of which nothing but what `more` says is looked at. */
 export function subjectWith(more: Partial<Subject>): Subject {
   return {
-    ...{ engine: undefined, docker: undefined, workspace: tmpdir(), data: tmpdir(), store: '' },
-    ...{ join: '', keys: '', gateway: undefined, ports: [], python: '', env: process.env },
+    engine: undefined,
+    docker: undefined,
+    workspace: tmpdir(),
+    data: tmpdir(),
+    store: '',
+    join: '',
+    keys: '',
+    gateway: undefined,
+    ports: [],
+    python: '',
+    env: process.env,
     ...more,
   };
 }

@@ -21,7 +21,8 @@ test.after.each(() => stopKit(kit));
 const PERSON = { cellId: 'a' };
 const ALL = '# nbos: gpus=2\n';
 const OPTIONS: KitOptions = {
-  ...{ hosts: 1, policy: fair },
+  hosts: 1,
+  policy: fair,
   witness: ({ quotas }) => ({ observers: [quotas.observe] }),
   config: { replicas: 1, prewarmPool: 'none', timeSliceMs: 60_000 },
 };

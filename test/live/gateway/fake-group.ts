@@ -62,8 +62,18 @@ export interface FakeRun {
 
 export function newGroup(log: KernelLog, index: number): FakeGroup {
   return {
-    ...{ log, index, nextOutput: 0, outputs: [], replied: -1, taken: 0, run: undefined },
-    ...{ members: new Map(), addresses: new Map(), seen: new Map(), leader: 0, leadsNext: false },
+    log,
+    index,
+    nextOutput: 0,
+    outputs: [],
+    replied: -1,
+    taken: 0,
+    run: undefined,
+    members: new Map(),
+    addresses: new Map(),
+    seen: new Map(),
+    leader: 0,
+    leadsNext: false,
   };
 }
 

@@ -36,21 +36,28 @@ const MANNERS = {
   /** Tells everything at its userinfo endpoint only. */
   plain: { path: '', methods: [], decodesBasic: true, idToken: () => ({}), userInfo: (all) => all },
   postOnly: {
-    ...{ path: '', methods: ['client_secret_post'], decodesBasic: true },
+    path: '',
+    methods: ['client_secret_post'],
+    decodesBasic: true,
     idToken: (person) => person,
     userInfo: () => ({}),
   },
   /** Has no groups; `hd` is the domain of a Workspace account. */
   google: {
-    ...{ path: '', methods: BOTH, decodesBasic: false },
+    path: '',
+    methods: BOTH,
+    decodesBasic: false,
     idToken: ({ email, email_verified, hd }) => ({ email, email_verified, hd }),
     userInfo: ({ email, email_verified, hd }) => ({ email, email_verified, hd }),
   },
   /** Never sends `email_verified`, and only a pointer for too many groups. */
   entra: {
-    ...{ path: `/${TENANT}/v2.0`, methods: BOTH, decodesBasic: true },
+    path: `/${TENANT}/v2.0`,
+    methods: BOTH,
+    decodesBasic: true,
     idToken: ({ email_verified: _, groups, ...rest }) => ({
-      ...{ ...rest, tid: TENANT },
+      ...rest,
+      tid: TENANT,
       ...(Array.isArray(groups) && groups.length > MAX_GROUPS
         ? { _claim_names: { groups: 'src1' } }
         : { groups }),
@@ -59,10 +66,14 @@ const MANNERS = {
   },
   /** Its mappers tell groups as paths, and roles inside `realm_access`. */
   keycloak: {
-    ...{ path: '/realms/lab', methods: BOTH, decodesBasic: true, sendsIssuer: true },
+    path: '/realms/lab',
+    methods: BOTH,
+    decodesBasic: true,
+    sendsIssuer: true,
     idToken: ({ groups: _, roles: __, ...rest }) => rest,
     userInfo: ({ groups = [], roles, ...rest }) => ({
-      ...{ ...rest, realm_access: { roles } },
+      ...rest,
+      realm_access: { roles },
       groups: (groups as string[]).map((group) => `/${group}`),
     }),
   },

@@ -55,7 +55,12 @@ export function runCell(
       !failed &&
       planUndo(log, findTarget(log, `${log.history.head.count - 1}`), true);
     ended({
-      ...{ v: 1, type: 'end', cell, attempt, epoch, delta },
+      v: 1,
+      type: 'end',
+      cell,
+      attempt,
+      epoch,
+      delta,
       history: { states: 3, bytes: 0 },
       ...(undo && { delta: undo.delta, command: { is: 'undo', replacesProcesses: false } }),
       reply: { content, metadata: '{}' },

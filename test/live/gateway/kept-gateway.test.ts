@@ -35,12 +35,21 @@ function optionsOf(failures: number, onGivenUp: (error: unknown) => void): KeptO
   };
   const { defaults } = notebookos;
   return {
-    ...{ data, linkPort: 0, hosts: [], policyName: 'notebookos', hasStore: false, policy },
+    data,
+    linkPort: 0,
+    hosts: [],
+    policyName: 'notebookos',
+    hasStore: false,
+    policy,
     http: { host: '127.0.0.1', port: 0 },
     config: resolveConfig(defaults, { prewarmPool: 'none' }),
     workspace: { folder: data, reached: data, isShared: true, isContained: false, hidden: [] },
     specs: async () => ({ default: '', specs: {} }),
-    ...{ trustUsers: false, enableFaults: false, token: '', version: '0', onGivenUp },
+    trustUsers: false,
+    enableFaults: false,
+    token: '',
+    version: '0',
+    onGivenUp,
     log: pino({ level: 'silent' }),
   };
 }
@@ -94,13 +103,29 @@ test('a host with plain processes and a second user exclude each other', async (
     await allow(join(data, 'keys'), host, keys.publicKey);
     let refusal = '';
     const hello = () => ({
-      ...{ t: 'hello', v: WIRE_FORMAT, host, pid: 1, peer: 'tcp://127.0.0.1:1', hasContainers },
-      ...{ key: keys.publicKey, proof: keyProof(keys, serverKey, 'agent') },
-      ...{ gpus: 0, cpuMillis: 1000, memoryMb: 1000, vramMb: 0, kernels: [], pooled: [] },
+      t: 'hello',
+      v: WIRE_FORMAT,
+      host,
+      pid: 1,
+      peer: 'tcp://127.0.0.1:1',
+      hasContainers,
+      key: keys.publicKey,
+      proof: keyProof(keys, serverKey, 'agent'),
+      gpus: 0,
+      cpuMillis: 1000,
+      memoryMb: 1000,
+      vramMb: 0,
+      kernels: [],
+      pooled: [],
     });
     const endpoint = `tcp://127.0.0.1:${kept.linkPort}`;
     const link = new LinkClient({
-      ...{ endpoint, keys, serverKey, hello, log: options.log, onMessage: () => {} },
+      endpoint,
+      keys,
+      serverKey,
+      hello,
+      log: options.log,
+      onMessage: () => {},
       words: gatewayWords,
       onUp: () => {},
       onDown: () => {},

@@ -90,7 +90,11 @@ class Parts {
     for (const [id, { publicKey }] of this.#keys) await allow(keys, id, publicKey);
     writeFileSync(join(keys, 'tokens.json'), name);
     const leadership = new Leadership({
-      ...{ data, log, voters: IDS, other: 'http://other', followMs: FOLLOW_MS },
+      data,
+      log,
+      voters: IDS,
+      other: 'http://other',
+      followMs: FOLLOW_MS,
       notify: () => undefined,
     });
     this.#open.push(leadership);
@@ -103,8 +107,13 @@ class Parts {
     const allowed = new AllowList(join(data, 'keys'));
     const links = await untilFree(() =>
       new AgentLinks({
-        ...{ endpoint, keys: this.#pair, allowed, log },
-        ...{ onHello: () => undefined, onNotice: () => undefined, onLost: () => undefined },
+        endpoint,
+        keys: this.#pair,
+        allowed,
+        log,
+        onHello: () => undefined,
+        onNotice: () => undefined,
+        onLost: () => undefined,
       }).open(),
     );
     leadership.serves(links);
@@ -124,10 +133,22 @@ class Parts {
     const keys = this.#keys.get(host)!;
     const proof = keyProof(keys, this.#pair.publicKey, 'agent');
     const client = new LinkClient({
-      ...{ endpoint, serverKey: this.#pair.publicKey, keys, words: gatewayWords, log },
+      endpoint,
+      serverKey: this.#pair.publicKey,
+      keys,
+      words: gatewayWords,
+      log,
       hello: () => ({
-        ...{ t: 'hello', v: 1, host, pid: 1, peer: '', key: keys.publicKey, proof },
-        ...{ kernels: [], pooled: [], gpus: 0 },
+        t: 'hello',
+        v: 1,
+        host,
+        pid: 1,
+        peer: '',
+        key: keys.publicKey,
+        proof,
+        kernels: [],
+        pooled: [],
+        gpus: 0,
       }),
       onUp: () => undefined,
       onDown: () => undefined,

@@ -33,7 +33,12 @@ async function used(more: KitOptions) {
   const kernel = kit.controlPlane.table.get(id)!;
   await until(() => [...kernel.members.values()].every(({ ready }) => ready), 'all run');
   return {
-    ...{ kit, agents, id, client, first, kernel },
+    kit,
+    agents,
+    id,
+    client,
+    first,
+    kernel,
     restores: () => agents.requests.filter((each) => each.t === 'restore-replica'),
     toStore: async () => {
       await kit.controlPlane.lifecycle.hibernate(kernel, false);

@@ -46,7 +46,9 @@ class Browser {
   async open(address: string, form?: Record<string, string>, site = 'same-origin') {
     const cookie = [...this.cookies].map(([name, value]) => `${name}=${value}`).join('; ');
     const headers = {
-      ...{ cookie, 'sec-fetch-mode': 'navigate', 'sec-fetch-site': site },
+      cookie,
+      'sec-fetch-mode': 'navigate',
+      'sec-fetch-site': site,
       ...(form === undefined ? {} : { 'content-type': 'application/x-www-form-urlencoded' }),
     };
     const method = form === undefined ? 'GET' : 'POST';
@@ -279,7 +281,8 @@ test('a session has an end, and a provider that is away lets nobody in', async (
 test('a sign-in brings its Unix account, and fails without one', async () => {
   const accounts = new Accounts({
     settings: () => ACCOUNTS.parse({ from: 'claims' }),
-    ...{ directory: SYSTEM_DIRECTORY, workspace: '/home' },
+    directory: SYSTEM_DIRECTORY,
+    workspace: '/home',
     own: { name: 'nbos', uid: 999, gid: 999, groups: [], folder: '', home: '' },
     file: { read: () => undefined, write: () => {} },
   });

@@ -53,7 +53,11 @@ function witnessOf(controlPlane: ControlPlane): Partial<Witness> {
   journal = new Journal({ folder, policy: 'notebookos', core, epochMs, log, limits });
   record = new RunRecord({ folder, policy: 'notebookos', version: '0', loop, log });
   const { observe, end } = gatewayMetrics({
-    ...{ registry: metrics, loop, table, hosts, refused: () => 0 },
+    registry: metrics,
+    loop,
+    table,
+    hosts,
+    refused: () => 0,
   });
   endMetrics = end;
   return {

@@ -300,8 +300,13 @@ test("a laptop's folder with the path of one on the server is told apart, each t
   const { kernels } = kit.controlPlane;
   const toldOf = async (file: string) => {
     const { id } = await kernels.create({
-      ...{ spec: 'python3', user: OWNER, env: { KERNEL_WORKING_DIR: folder } },
-      ...{ path: join(folder, 'a.ipynb'), name: '', type: '', id: '' },
+      spec: 'python3',
+      user: OWNER,
+      env: { KERNEL_WORKING_DIR: folder },
+      path: join(folder, 'a.ipynb'),
+      name: '',
+      type: '',
+      id: '',
       notebook: { file, isBlank: false },
     });
     const { client, cell } = await use(id);

@@ -126,7 +126,12 @@ test('a gateway that starts anew knows of a restart of the kernel as its host do
   const { kernel, client, live } = await notebook();
   await client.reply(client.run('print 1'));
   const report = {
-    ...{ meta: live.meta, applied: 9, epoch: 3, executor: 1, nextCell: 2, nextAttempt: 2 },
+    meta: live.meta,
+    applied: 9,
+    epoch: 3,
+    executor: 1,
+    nextCell: 2,
+    nextAttempt: 2,
     count: 0,
   };
   assert.is(kernelOf({ ...report, resetAt: 7 }, 0).life.resetAt, 7, kernel);

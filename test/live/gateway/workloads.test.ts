@@ -48,7 +48,10 @@ async function opened(
     hostOf: (kernel) => `host of ${kernel}`,
     system: { policy: 'notebookos', config: {} },
     address: () => ['https://0.0.0.0:1', 'secret'],
-    ...{ kernels, program, limits, log },
+    kernels,
+    program,
+    limits,
+    log,
   });
   return open.workloads;
 }
@@ -60,10 +63,17 @@ async function asking(workloads: Workloads): Promise<Served> {
 
 function report(player: string, more: Partial<PlayerReport> = {}): PlayerReport {
   return {
-    ...{ player, isFirst: false, trace: 't', speed: 60, atMs: 5, endMs: 100 },
+    player,
+    isFirst: false,
+    trace: 't',
+    speed: 60,
+    atMs: 5,
+    endMs: 100,
     cells: { total: 2, ok: 1, error: 0, lost: 0 },
     sessions: { total: 2, open: 1 },
-    ...{ live: [1], simulated: [1, 2], rows: {} },
+    live: [1],
+    simulated: [1, 2],
+    rows: {},
     ...more,
   };
 }

@@ -45,7 +45,10 @@ test("NVIDIA's GPUs are found in the order of their bus, with their device files
   assert.equal(await nvidiaGpus(places), [
     { index: 0, uuid: 'GPU-aa11', memoryMb: 0, name: 'Some, other card', path: '/dev/nvidia0' },
     {
-      ...{ index: 1, uuid: 'GPU-bb22', memoryMb: 81559, name: 'NVIDIA H100 80GB HBM3' },
+      index: 1,
+      uuid: 'GPU-bb22',
+      memoryMb: 81559,
+      name: 'NVIDIA H100 80GB HBM3',
       path: '/dev/nvidia5',
     },
   ]);

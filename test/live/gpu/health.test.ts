@@ -54,12 +54,18 @@ esac`;
   says(WELL);
   for (const name of ['programs', 'refused', 'kmsg']) writeFileSync(file(name), '');
   const gpus = ['GPU-aa', 'GPU-bb'].map((uuid, index) => ({
-    ...{ name: 'card', index, uuid, memoryMb: 80_000, node: undefined },
+    name: 'card',
+    index,
+    uuid,
+    memoryMb: 80_000,
+    node: undefined,
   }));
   const access = new HostGpuAccess({ kind: 'nvidia', gpus }, log, {
     files: { proc: file('proc'), cgroups: file('cgroups') },
     nvidia: {
-      ...{ program: file('nvidia-smi'), limitMs: 5_000, cards: file('none') },
+      program: file('nvidia-smi'),
+      limitMs: 5_000,
+      cards: file('none'),
       kernelLog: file('kmsg'),
       python: file('python'),
     },

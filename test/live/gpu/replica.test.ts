@@ -15,7 +15,11 @@ async function guarded(refusals = 0, started = async (): Promise<void> => undefi
   const used: number[] = [];
   let left = refusals;
   const access: GpuAccess = {
-    ...{ count: 2, numbers: [0, 1], memoryMb: [0, 0], enforced: 'none', reason: 'a test' },
+    count: 2,
+    numbers: [0, 1],
+    memoryMb: [0, 0],
+    enforced: 'none',
+    reason: 'a test',
     creation: () => ({ devices: [], deviceRequests: [], env: {} }),
     started,
     lease: async (_, devices) => {

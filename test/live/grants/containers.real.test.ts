@@ -118,7 +118,9 @@ testWithPart(test, missing, 'the doctor checks the three sections', async () => 
     0,
     0o644,
     JSON.stringify({
-      ...{ workspace: site.homes, docker: { engine: engines.all[0]!.engine }, accounts: {} },
+      workspace: site.homes,
+      docker: { engine: engines.all[0]!.engine },
+      accounts: {},
       environments: { large: { image: IMAGE }, odd: { image: IMAGE, python: '/no/python' } },
       datasets: { gone: { path: '/no/such' } },
     }),

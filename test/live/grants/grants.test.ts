@@ -51,7 +51,9 @@ const SYSTEM = [
 
 function accountsOf(settings: object, stored: { state?: never } = {}): Accounts {
   return new Accounts({
-    ...{ settings: () => ACCOUNTS.parse(settings), workspace: '/home', own: OWN },
+    settings: () => ACCOUNTS.parse(settings),
+    workspace: '/home',
+    own: OWN,
     hasSecondHome: async ({ name }) => name === 'old',
     directory: {
       user: async (wanted) => SYSTEM.find(({ name }) => name === wanted),

@@ -141,9 +141,15 @@ const canStart =
 /** The gateway's words with places of this machine for those of its container. */
 async function placed(words: readonly string[], folder: string): Promise<string[]> {
   const places: Record<string, string> = {
-    ...{ data: join(folder, 'data'), keys: join(folder, 'gateway.keys') },
-    ...{ workspace: join(folder, 'files'), listen: `127.0.0.1:${await freePort()}` },
-    ...{ host: '127.0.0.1', port: '0', hosts: '16', 'gpus-per-host': '0', voters: 'none' },
+    data: join(folder, 'data'),
+    keys: join(folder, 'gateway.keys'),
+    workspace: join(folder, 'files'),
+    listen: `127.0.0.1:${await freePort()}`,
+    host: '127.0.0.1',
+    port: '0',
+    hosts: '16',
+    'gpus-per-host': '0',
+    voters: 'none',
   };
   const plain = words.filter((word) => !word.startsWith('--tls-'));
   return plain.map((word) =>
@@ -162,7 +168,9 @@ async function startsAsUser(): Promise<void> {
     const words = await placed(stack().services.gateway.command, folder);
     const places = { HOME: '/', XDG_STATE_HOME: join(folder, 'data/state') };
     const child = spawn(process.execPath, [PROGRAM, ...words], {
-      ...{ ...USER, cwd: '/', stdio: ['ignore', 'pipe', 'pipe'] },
+      ...USER,
+      cwd: '/',
+      stdio: ['ignore', 'pipe', 'pipe'],
       env: { PATH: process.env['PATH'], ...places, NBOS_TOKEN_FILE: join(folder, 'token') },
     });
     const errors = text(child.stderr!);

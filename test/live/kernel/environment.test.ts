@@ -71,14 +71,12 @@ test('kernels inherit what is on the list, and nothing else', () => {
     UV_INDEX_URL: 'https://i',
   };
   const placed = kernelEnvironment({
-    ...{
-      outer: { ...outer, ...index },
-      kernel,
-      packages: '/w/.nbos',
-      hashSeed: 9,
-      userSite: '',
-      place,
-    },
+    outer: { ...outer, ...index },
+    kernel,
+    packages: '/w/.nbos',
+    hashSeed: 9,
+    userSite: '',
+    place,
   });
   assert.is(placed['PATH'], '/w/p/bin:/v/bin:/w/.nbos/python/bin:/bin');
   assert.is(placed['VIRTUAL_ENV'], '/w/p');

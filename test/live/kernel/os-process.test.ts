@@ -10,8 +10,14 @@ test('a process whose pid file cannot be written is not left running', async () 
   mkdirSync(join(directory, 'pid'));
   const exits: string[] = [];
   const outcome = await KernelProcess.start({
-    ...{ argv: ['/bin/sleep', '20'], env: {}, cwd: directory, reached: [], directory },
-    ...{ niced: false, pooled: false, logBytes: 1_000 },
+    argv: ['/bin/sleep', '20'],
+    env: {},
+    cwd: directory,
+    reached: [],
+    directory,
+    niced: false,
+    pooled: false,
+    logBytes: 1_000,
     onExit: (exit) => exits.push(exit),
   }).catch((error) => error);
   rmSync(directory, { recursive: true });

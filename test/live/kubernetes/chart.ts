@@ -64,7 +64,9 @@ export function objectsIn(yaml: string): Manifest[] {
   const code =
     'import json, sys, yaml; print(json.dumps([o for o in yaml.safe_load_all(sys.stdin) if o]))';
   const { stdout, stderr } = spawnSync(PYTHON, ['-c', code], {
-    ...{ input: yaml, encoding: 'utf8', maxBuffer: 1 << 26 },
+    input: yaml,
+    encoding: 'utf8',
+    maxBuffer: 1 << 26,
   });
   if (stdout === '') throw new Error(stderr);
   return JSON.parse(stdout);

@@ -156,7 +156,11 @@ test('STATE counts once, of the executor in its epoch, and not after the END tha
   const fed = new Fed();
   fed.cell(0, 1, 1);
   const state = (n: number, epoch: number, executor: number, units: Unit[]): LogEntry => ({
-    ...{ v: 1, type: 'state', epoch, executor, n },
+    v: 1,
+    type: 'state',
+    epoch,
+    executor,
+    n,
     delta: deltaOf({ units }),
   });
   assert.is(fed.feed(state(5, 1, 1, [unitOf('x', 1, '1')])).changed, true);

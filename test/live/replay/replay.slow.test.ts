@@ -105,7 +105,8 @@ async function played(
   const clock = new WorkloadClock(1_000);
   clock.start();
   await playSession(session, {
-    ...{ signal, clock },
+    signal,
+    clock,
     onState: (_, state, cell, reason) =>
       seen.states.push([state, cell?.index, reason].join(' ').trim()),
     replyTimeoutMs: 30,

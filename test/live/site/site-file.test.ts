@@ -68,8 +68,12 @@ test('hosts find the gateway by its URL, and their flags win', () => {
   const gateway = { url: 'https://gpu.example.org/lab', listen: '[::]:7400' };
   write({ workspace: 'work', docker: { image: 'a:1', shmMb: 9 }, gateway });
   assert.equal(hostSettings({ config, image: 'b:1' }), {
-    ...{ config, workspace: at('work'), join: ['gpu.example.org:7400'] },
-    ...{ docker: '', image: 'b:1', 'shm-mb': 9 },
+    config,
+    workspace: at('work'),
+    join: ['gpu.example.org:7400'],
+    docker: '',
+    image: 'b:1',
+    'shm-mb': 9,
   });
   assert.is(hostSettings({ config, docker: 'none' }).image, undefined);
   assert.equal(addressOf('join', 'tcp://[fd00::1]:7400'), { host: 'fd00::1', port: 7400 });
@@ -79,8 +83,12 @@ test('hosts find the gateway by its URL, and their flags win', () => {
 
 test('TLS and login that flags gave stay until they are switched off', async () => {
   const access = {
-    ...{ 'tls-cert': at('cert'), 'tls-key': at('key'), openid: at('openid') },
-    ...{ jupyterhub: 'https://hub', 'jupyterhub-admins': true, 'behind-proxy': true },
+    'tls-cert': at('cert'),
+    'tls-key': at('key'),
+    openid: at('openid'),
+    jupyterhub: 'https://hub',
+    'jupyterhub-admins': true,
+    'behind-proxy': true,
   };
   await started(access);
   assert.equal((await started()).access, access);

@@ -34,10 +34,20 @@ const at = (...names: string[]): string => join(folder, ...names);
 const [port, link] = [await freePort(), await freePort()];
 const url = `https://[::1]:${port}/nbos`;
 const SITE = {
-  ...{ workspace: '../work', store: 'file:../store', patienceLeastMs: '30s' },
+  workspace: '../work',
+  store: 'file:../store',
+  patienceLeastMs: '30s',
   gateway: {
-    ...{ url, host: '::1', port, listen: `[::1]:${link}`, data: '../gateway' },
-    ...{ tlsCert: 'cert.pem', tlsKey: 'key.pem', gpusPerHost: 2, hosts: 1, trustUsers: true },
+    url,
+    host: '::1',
+    port,
+    listen: `[::1]:${link}`,
+    data: '../gateway',
+    tlsCert: 'cert.pem',
+    tlsKey: 'key.pem',
+    gpusPerHost: 2,
+    hosts: 1,
+    trustUsers: true,
   },
   agents: { trustNetwork: true, gpusPerHost: 2 },
 };

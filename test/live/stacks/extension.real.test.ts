@@ -88,7 +88,9 @@ test.before(async () => {
   const env = {
     ...process.env,
     ...Object.fromEntries(places.map((name) => [name, join(folder, '.jupyter')])),
-    ...{ NBOS_URL: system.url, NBOS_TOKEN: system.token, JUPYTER_TOKEN: 'lab-token' },
+    NBOS_URL: system.url,
+    NBOS_TOKEN: system.token,
+    JUPYTER_TOKEN: 'lab-token',
   };
   for (const what of ['kernelspec', 'extension']) await works([what, 'install'], env);
   const settingsOfLab = join(folder, '.jupyter', '@jupyterlab', 'apputils-extension');

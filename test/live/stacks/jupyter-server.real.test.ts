@@ -23,7 +23,9 @@ testWithPart(test, missing, "Jupyter Server's own tests of its REST API pass", a
   try {
     const env = {
       ...process.env,
-      ...{ NBOS_URL: system.url, NBOS_TOKEN: system.token, NBOS_WORKSPACE: workspace },
+      NBOS_URL: system.url,
+      NBOS_TOKEN: system.token,
+      NBOS_WORKSPACE: workspace,
       PYTHONPATH: join(PROJECT_ROOT, 'test/live/stacks'),
       PYTHONDONTWRITEBYTECODE: '1',
       PYTEST_DISABLE_PLUGIN_AUTOLOAD: '1',

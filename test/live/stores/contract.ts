@@ -329,7 +329,8 @@ function generations(withStore: WithStore): void {
     );
     assert.equal(await three.begun('k1', list), { generation: 4, from: '' });
     assert.equal(await three.begun('k1', list.slice(0, 1)), {
-      ...{ generation: 1, from: 'kernels/k1/base' },
+      generation: 1,
+      from: 'kernels/k1/base',
     });
     await three.forgetBefore('k1', list, 4);
     assert.equal(

@@ -15,8 +15,16 @@ const HOUR = 3_600_000;
 const GB = 1e9;
 /** DATA/cluster.json of a system without hosts */
 const CLUSTER = {
-  ...{ v: 1, http: { host: '', port: 0 }, linkPort: 1, hosts: [], policy: 'x', config: {} },
-  ...{ python: '', kernelSpec: '', workspace: '', enableFaults: false },
+  v: 1,
+  http: { host: '', port: 0 },
+  linkPort: 1,
+  hosts: [],
+  policy: 'x',
+  config: {},
+  python: '',
+  kernelSpec: '',
+  workspace: '',
+  enableFaults: false,
 };
 
 test('a disk that fills is told days before it is full', () => {

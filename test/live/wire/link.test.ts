@@ -159,7 +159,10 @@ test('large messages, a hello too, travel in pieces, and each piece is a sign of
   const [hellos, outputs] = [[] as AgentHello[], [] as (readonly Buffer[])[]];
   let heard = 0;
   const links = await new AgentLinks({
-    ...{ endpoint: 'tcp://127.0.0.1:0', keys: gatewayKeys, allowed: new AllowList(folder), log },
+    endpoint: 'tcp://127.0.0.1:0',
+    keys: gatewayKeys,
+    allowed: new AllowList(folder),
+    log,
     onHello: (_, said) => hellos.push(said),
     onLost: () => undefined,
     onHeard: () => heard++,
@@ -169,8 +172,14 @@ test('large messages, a hello too, travel in pieces, and each piece is a sign of
   const large = { ...hello('h1'), pooled: ['ä'.repeat(2e6)] };
   let [pieces, got] = [0, [] as Buffer[]];
   const client = new LinkClient({
-    ...{ endpoint: links.endpoint, serverKey: gatewayKeys.publicKey, keys: agentKeys, log },
-    ...{ words: gatewayWords, hello: () => large, onUp: () => undefined, onDown: () => undefined },
+    endpoint: links.endpoint,
+    serverKey: gatewayKeys.publicKey,
+    keys: agentKeys,
+    log,
+    words: gatewayWords,
+    hello: () => large,
+    onUp: () => undefined,
+    onDown: () => undefined,
     onPiece: () => pieces++,
     onMessage: (_, came) => {
       got = came;
@@ -393,7 +402,10 @@ bothWays('an agent that comes anew replaces its old link; one that left is notic
 test('a notice that fails does not take those behind it; an answer is a sign of life', async () => {
   const seen: string[] = [];
   const links = await new AgentLinks({
-    ...{ endpoint: 'tcp://127.0.0.1:0', keys: gatewayKeys, allowed: new AllowList(folder), log },
+    endpoint: 'tcp://127.0.0.1:0',
+    keys: gatewayKeys,
+    allowed: new AllowList(folder),
+    log,
     onHello: () => undefined,
     onLost: () => undefined,
     onHeard: () => seen.push('heard'),
@@ -419,8 +431,13 @@ bothWays('an answer takes the notices of its turn along, but not to an older gat
   const seen: string[] = [];
   let isOlder = false;
   const links = await new AgentLinks({
-    ...{ endpoint: 'tcp://127.0.0.1:0', keys: gatewayKeys, allowed: new AllowList(folder) },
-    ...{ log, nearby, onHello: () => undefined, onLost: () => undefined },
+    endpoint: 'tcp://127.0.0.1:0',
+    keys: gatewayKeys,
+    allowed: new AllowList(folder),
+    log,
+    nearby,
+    onHello: () => undefined,
+    onLost: () => undefined,
     onHeard: () => seen.push('message'),
     onNotice: () => seen.push('notice'),
   }).open();
@@ -431,7 +448,12 @@ bothWays('an answer takes the notices of its turn along, but not to an older gat
   };
   const link = new GatewayLink({
     gateway: { endpoint: links.endpoint, key: gatewayKeys.publicKey },
-    ...{ keys: agentKeys, log, nearby, heldNotices: 10, heldBytes: 10, outputWindowBytes: 10 },
+    keys: agentKeys,
+    log,
+    nearby,
+    heldNotices: 10,
+    heldBytes: 10,
+    outputWindowBytes: 10,
     faults: new LinkFaults(() => undefined),
     hello: () => hello('h1'),
     onMessage: (request) => void respond(request),

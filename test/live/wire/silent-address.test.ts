@@ -47,7 +47,10 @@ testWithPart(test, missing, 'a link is there soon after its address answers agai
   const server = { ...newKeyPair(), socket: new Router() };
   let up = 0;
   const client = new LinkClient({
-    ...{ endpoint, serverKey: server.publicKey, keys: newKeyPair(), words: agentWords },
+    endpoint,
+    serverKey: server.publicKey,
+    keys: newKeyPair(),
+    words: agentWords,
     log: pino({ level: 'silent' }),
     hello: () => ({ t: 'hello' }),
     onUp: () => (up = performance.now()),

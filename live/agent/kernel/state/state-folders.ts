@@ -15,7 +15,9 @@ export async function ownFolders(blobs: string): Promise<StateFolders> {
   const spool = join(home, 'spool');
   await withReserve(spool, () => mkdir(spool, { recursive: true, mode: 0o700 }));
   return {
-    ...{ home, spool, shown: blobs },
+    home,
+    spool,
+    shown: blobs,
     show: async () => {},
     refresh: async () => {},
     tidy: async () => {},

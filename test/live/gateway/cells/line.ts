@@ -6,22 +6,42 @@ import type { SubmitEntry } from '../../../../live/log/entries.ts';
 export function newLine(isPerCell: boolean, cells: ReadonlyMap<unknown, Cell>): Line {
   return {
     waiting: () => [...cells.values()].filter(isUnstarted),
-    ...{ session: 0, isPerCell, running: undefined as Cell | undefined },
-    ...{ deferred: undefined as Cell | undefined, nextAttempt: 1, epoch: 0, count: 0 },
-    ...{ executor: 0, executed: 0, lastOutput: -1 },
+    session: 0,
+    isPerCell,
+    running: undefined as Cell | undefined,
+    deferred: undefined as Cell | undefined,
+    nextAttempt: 1,
+    epoch: 0,
+    count: 0,
+    executor: 0,
+    executed: 0,
+    lastOutput: -1,
   };
 }
 
 export function submitOf(cell: number, msgId: string, request: object = {}): SubmitEntry {
   return {
-    ...{ v: 1, type: 'submit', cell, session: 'client', msgId, userId: 'ada', submittedAt: 0 },
-    ...{ need: vector(0, 0, 0, 0), header: '{}', metadata: '{}', buffers: [] },
+    v: 1,
+    type: 'submit',
+    cell,
+    session: 'client',
+    msgId,
+    userId: 'ada',
+    submittedAt: 0,
+    need: vector(0, 0, 0, 0),
+    header: '{}',
+    metadata: '{}',
+    buffers: [],
     content: JSON.stringify({ code: 'x', ...request }),
   };
 }
 
 export const NO_CHANGE = {
-  ...{ units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 },
+  units: [],
+  dropped: [],
+  unreplicated: [],
+  pinned: [],
+  stateBytes: 0,
 };
 
 export const TIMINGS = { prepareMs: 0, runMs: 0, captureMs: 0, saveMs: 0 };
