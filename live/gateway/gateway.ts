@@ -612,7 +612,9 @@ function recordingOf(
       record.named(session, id, userId);
     },
     writeRun: () =>
-      record.write(journal).catch((error) => log.warn({ err: error }, 'no run folder written')),
+      record
+        .write(journal)
+        .catch((error) => log.warn({ err: error }, 'the run folder was not written')),
     close: async () => {
       metrics.end();
       clearInterval(savingQuotas);

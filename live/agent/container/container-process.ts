@@ -261,7 +261,10 @@ export class ContainerProcess implements StartedProcess {
       });
     } catch (error) {
       if (this.#running && this.#killedBy === '')
-        log.warn({ container: id, what, error: (error as Error).message }, 'not done');
+        log.warn(
+          { container: id, what, error: (error as Error).message },
+          'a request to Docker failed',
+        );
       return undefined;
     }
   }

@@ -286,7 +286,7 @@ export class PeerLinks implements Peers {
       words: peerWords,
       log,
       hello: () => ({ t: 'peer-hello', v: WIRE_FORMAT, host, key: keys.publicKey, proof }),
-      onUp: () => log.debug({ to: address.host }, 'linked'),
+      onUp: () => log.debug({ to: address.host }, 'the link to a peer is up'),
       onDown: () => {
         this.#failQuestions(address.host, 'the link was lost');
         this.#options.onDown(address.host);

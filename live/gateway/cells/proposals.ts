@@ -142,7 +142,10 @@ export class Proposals {
           if (error instanceof NbosError && FINAL.has(error.code)) return error;
           const { code } = error as NbosError;
           isRefused = !SILENCE.has(code);
-          this.#options.log.debug({ kernel: kernel.id, host, code }, 'not committed, asked again');
+          this.#options.log.debug(
+            { kernel: kernel.id, host, code },
+            'an entry was not committed, and is proposed again',
+          );
         }
       }
       queue.isWoken = false;

@@ -41,7 +41,12 @@ export class Reconciler {
     kernel.own.line.needsReport = false;
     this.#asking.add(kernel);
     this.#fetchReport(kernel)
-      .catch((error) => this.#options.log.error({ err: error, kernel: kernel.id }, 'not compared'))
+      .catch((error) =>
+        this.#options.log.error(
+          { err: error, kernel: kernel.id },
+          'cells were not compared with their log',
+        ),
+      )
       .finally(() => {
         this.#asking.delete(kernel);
         if (kernel.line.needsReport) this.requestReport(kernel);
@@ -87,7 +92,7 @@ export class Reconciler {
       );
       return report && !kernel.isStale(report.member) ? report : undefined;
     } catch (error) {
-      log.debug({ err: error, kernel: kernel.id }, 'no report');
+      log.debug({ err: error, kernel: kernel.id }, 'a replica sent no report');
       return undefined;
     }
   }

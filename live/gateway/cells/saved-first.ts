@@ -54,7 +54,12 @@ export class SavedFirst {
       this.save(kernel, member)
         .catch((error) => this.#sayUnsaved(kernel, cell, member, error as NbosError))
         .then(done)
-        .catch((error) => this.#options.log.error({ err: error, kernel: kernel.id }, 'no reply'));
+        .catch((error) =>
+          this.#options.log.error(
+            { err: error, kernel: kernel.id },
+            'a cell was not answered after its save',
+          ),
+        );
   }
 
   /**

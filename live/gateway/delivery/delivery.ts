@@ -186,7 +186,7 @@ export class Delivery {
     const { links, log } = this.#options;
     const asked = links.request(host, { t: 'resend-outputs', kernel: kernel.id, from });
     asked.then(answered, (error: NbosError) => {
-      log.debug({ err: error, kernel: kernel.id }, 'no resend');
+      log.debug({ err: error, kernel: kernel.id }, 'a host did not send outputs again');
       // Any other error is an answer: the host does not have the outputs.
       if (UNHEARD.has(error.code)) failed();
       else answered();

@@ -325,7 +325,12 @@ export class Hosts {
       links.request(host.id, { t: 'list-pooled' }),
     ])
       .then(([kernels, pooled]) => this.hello({ ...host.hello!, kernels, pooled }))
-      .catch((error) => this.#options.log.warn({ err: error, host: host.id }, 'no report'))
+      .catch((error) =>
+        this.#options.log.warn(
+          { err: error, host: host.id },
+          'a host sent no report of its kernels',
+        ),
+      )
       .finally(() => this.#asked.delete(host.id));
   }
 

@@ -77,7 +77,7 @@ export class Pools {
       await links.request(host, { t: 'start-pooled', pooled, spec, argv }, limits.startMs);
       return true;
     } catch (error) {
-      log.warn({ err: error, host }, 'no pooled process');
+      log.warn({ err: error, host }, 'a prewarmed process did not start');
       this.#started.delete(container);
       return false;
     }

@@ -166,7 +166,7 @@ export class Provisioning {
     this.#bring(number, this.#provisioner).catch((error) => {
       if (this.#closing.signal.aborted) return;
       this.#failures++;
-      log.warn({ err: error, attempts: this.#failures }, 'no further host');
+      log.warn({ err: error, attempts: this.#failures }, 'a further host could not be started');
       if (hosts.withdraw(number)) loop.post({ kind: 'host-failed', host: number });
     });
   }
@@ -218,7 +218,8 @@ export class Provisioning {
       return;
     }
     this.#release(number, host).catch((error) => {
-      if (!this.#closing.signal.aborted) log.error({ err: error, host: host.id }, 'not released');
+      if (!this.#closing.signal.aborted)
+        log.error({ err: error, host: host.id }, 'a host was not released');
     });
   }
 

@@ -324,7 +324,7 @@ export class LifecycleRunner {
       // have shown that the replica is still there.
       .catch((error: NbosError) => (error.code === 'link-timeout' ? ask() : Promise.reject(error)))
       .catch((error) => {
-        log.warn({ err: error, kernel, host }, 'not removed');
+        log.warn({ err: error, kernel, host }, 'a replica was not removed');
         // Another host must delete the store's copy. A host with a full disk has done that, and
         // deletes its log by itself once it has room.
         if (closed && error.code !== 'disk-full') this.#unpurged.add(kernel);

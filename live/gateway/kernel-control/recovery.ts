@@ -145,7 +145,10 @@ export class Recovery {
     this.#awaitHomes();
     for (const kernel of this.#kept.keys())
       if (!this.#awaited.has(kernel)) this.#kept.delete(kernel);
-    this.#options.log.info({ kernels: kernels.length, hosts: this.#early.size }, 'recovered');
+    this.#options.log.info(
+      { kernels: kernels.length, hosts: this.#early.size },
+      'a kernel was recovered',
+    );
     this.#early.clear();
     this.#waiters.changed();
   }
