@@ -21,7 +21,7 @@ import { inFolder } from './nbos.ts';
 
 /** The journals of these releases hold events, but not what the scheduler decided. */
 const WITHOUT_DECISIONS = ['0d53d31', '9af94fa'];
-const RELEASES = [...WITHOUT_DECISIONS, 'accab8b4', '916ed3fd', '1d5c794e', '19b1e0f4'];
+const RELEASES = [...WITHOUT_DECISIONS, 'accab8b4', '916ed3fd', '1d5c794e', '19b1e0f4', '06108c82'];
 const OTHERWISE =
   /^From the record alone, because this version's scheduler does not reproduce the run\./m;
 
@@ -254,11 +254,12 @@ test('a long record is divided into parts, and each cell counts once', () =>
     assert.ok(Math.abs(totals.heldGpuHours / summary.bound_gpu_hours - 1) < 0.01);
   }));
 
-test('19b1e0f4: a run on shared GPUs, of a trace with their memory, is repeated exactly', () =>
-  inFolder(async (dir) => {
-    const trace = dataFile('releases/19b1e0f4/recorded-class');
-    const { text } = await explainsAsRecorded(copied(dir, '19b1e0f4', 'shared'), '--trace', trace);
-    assert.not.match(text, 'From the record alone');
-  }));
+for (const release of ['19b1e0f4', '06108c82'])
+  test(`${release}: a run on shared GPUs, of a trace with their memory, is repeated exactly`, () =>
+    inFolder(async (dir) => {
+      const trace = dataFile(`releases/${release}/recorded-class`);
+      const { text } = await explainsAsRecorded(copied(dir, release, 'shared'), '--trace', trace);
+      assert.not.match(text, 'From the record alone');
+    }));
 
 test.run();

@@ -21,6 +21,7 @@ import {
   GPU_COSTS,
   LAB_SETTING,
   LAB_WORKSPACE,
+  RENTING,
   SECRET,
   type SiteFacts,
   surfaceOf,
@@ -108,6 +109,28 @@ async function assertSingleHost(site: Site, kernel: string) {
   }
 }
 
+/** Checks that a machine which the release still rented is given back. */
+async function assertRentedMachine({ folder }: Site, host: string) {
+  const system = System.on(join(folder, 'renting'));
+  const program = join(folder, 'cloud.sh');
+  writeFileSync(program, '#!/bin/sh\necho "$@" >>"$0.log"\n', { mode: 0o755 });
+  try {
+    await system.start([
+      ...RENTING,
+      program,
+      '--min-hosts',
+      '0',
+      '--workspace',
+      join(folder, 'workspace'),
+    ]);
+    await system.untilAvailable(`${host} is given back`, async () =>
+      readFileSync(`${program}.log`, 'utf8').includes(`down ${host}`),
+    );
+  } finally {
+    await system.stop();
+  }
+}
+
 for (const release of readdirSync(RELEASES).filter((each) =>
   existsSync(join(RELEASES, each, 'live')),
 )) {
@@ -143,6 +166,7 @@ for (const release of readdirSync(RELEASES).filter((each) =>
 
       await assertPreferences(site);
       await assertSingleHost(site, site.single);
+      if (site.rented !== undefined) await assertRentedMachine(site, site.rented);
       if (!existsSync(join(system.data, 'gpu-costs.json'))) return;
 
       const { settings } = await system.json<EffectiveSettings>('/nbos/settings');

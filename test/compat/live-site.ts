@@ -17,8 +17,12 @@ export interface SiteFacts {
    * ann's settings and workspace in it, and her login in `state/`.
    */
   readonly single?: string;
+  /** A machine that the gateway of a third site, in `renting/`, has failed to give back. */
+  readonly rented?: string;
 }
 
+/** Starts a gateway that rents one machine. The path of its program follows. */
+export const RENTING = ['gateway', '--port', '0', '--hosts', '1', '--provision-command'];
 export const GPU_COSTS = { parkMs: 1_234, parkGbPerS: 5.5 };
 export const FILE_TEXT = 'written by ann\n';
 export const SECRET = 'only test data';
@@ -102,5 +106,7 @@ export async function surfaceOf(system: System, kernel: string): Promise<string[
   }
   const metrics = await (await system.fetch('/metrics')).text();
   for (const [, name] of metrics.matchAll(/^# TYPE (nbos_\S+)/gm)) entries.push(`metric ${name}`);
-  return entries.filter((entry) => !entry.includes(kernel));
+  // A kernel has reasons to stay on its host only at times, so these lists may be empty.
+  const passing = /\.(pinned|pinKinds)\[\]: /;
+  return entries.filter((entry) => !entry.includes(kernel) && !passing.test(entry));
 }

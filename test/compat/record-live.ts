@@ -27,6 +27,7 @@ import {
   LAB_SETTING,
   LAB_WORKSPACE,
   LIFE_DAYS,
+  RENTING,
   SECRET,
   type SiteFacts,
   surfaceOf,
@@ -162,6 +163,28 @@ async function runSingleHost(): Promise<string> {
   }
 }
 
+/** Runs a gateway whose program can neither start nor stop a machine. Returns the machine's id. */
+async function runRentingSite(): Promise<string> {
+  const renting = System.on(join(site, 'renting'));
+  renting.program = system.program;
+  const gateway = await renting.start([
+    ...RENTING,
+    '/bin/false',
+    '--workspace',
+    join(site, 'workspace'),
+  ]);
+  try {
+    const list = join(renting.data, 'gateway', 'rented-hosts.json');
+    await renting.untilAvailable('the machine is listed', async () =>
+      /"host":\s*"h1"/.test(readFileSync(list, 'utf8')),
+    );
+    return 'h1';
+  } finally {
+    gateway.kill('SIGTERM');
+    await once(gateway, 'exit');
+  }
+}
+
 try {
   const help = await nbos('--help');
   const [hasUpkeep, hasJobs] = [help.includes('nbos backup'), help.includes('nbos jobs')];
@@ -196,7 +219,9 @@ try {
   if (hasLab) await personalize(token);
   await measureGpu();
   const single = hasLab ? { single: await runSingleHost() } : {};
-  const facts: SiteFacts = { token, file, kernels, hasUpkeep, ...job, ...single };
+  const listsRentals = existsSync(join(checkout, 'dist/live/gateway/hosts/rental-list.js'));
+  const rented = listsRentals ? { rented: await runRentingSite() } : {};
+  const facts: SiteFacts = { token, file, kernels, hasUpkeep, ...job, ...single, ...rented };
   writeFileSync(join(site, 'facts.json'), JSON.stringify(facts));
   gateway.kill('SIGTERM');
   await once(gateway, 'exit');

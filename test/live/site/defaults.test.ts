@@ -10,7 +10,12 @@ import type { Settings } from '../../../cli/live/settings/settings.ts';
 import { HostLimits } from '../../../cli/live/site/host-limits.ts';
 import type { Finding } from '../../../live/doctor/finding.ts';
 import { isReadForEachReplica, LIVE_OPTIONS, limitsOfHosts } from '../../../live/options.ts';
-import { NEWEST_DEFAULTS, NEWEST_RELEASE } from '../../../live/site-defaults.ts';
+import {
+  type DefaultsRelease,
+  NEWEST_DEFAULTS,
+  NEWEST_RELEASE,
+  siteDefaults,
+} from '../../../live/site-defaults.ts';
 import { nbosHere } from '../../cli/here.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
@@ -18,6 +23,11 @@ import { refusal } from '../gpu/refusal.ts';
 
 const SCRATCH = scratchFolder();
 const RELEASES = join(PROJECT_ROOT, 'test/data/releases');
+const DEFAULTS_OF: Record<string, DefaultsRelease> = {
+  '1d5c794e': '0.4.0',
+  '19b1e0f4': '0.5.0',
+  '06108c82': '0.6.0',
+};
 const JOINED: Settings = { listen: '127.0.0.1:7400', 'gpus-per-host': 2 };
 const ADOPT: Settings = { defaults: NEWEST_RELEASE };
 
@@ -69,11 +79,16 @@ test('the first start does not decide whether a site shares, but its operator do
 for (const commit of readdirSync(RELEASES).filter((name) => /^[0-9a-f]+$/.test(name)))
   test(`a site of ${commit} keeps its behaviour, adopts what was listed, and can return`, async () => {
     const data = madeBy(commit);
+    const release = DEFAULTS_OF[commit] ?? '0.3.0';
     const before = inForce(data);
+    // From 0.6.0 on, a site chooses its policy again when it gains GPUs.
+    if (siteDefaults(release).reviewsPolicy)
+      Object.assign(before, { policy: 'shared', isPolicyAuto: true });
     await start(data, JOINED);
-    const { current, changes } = newerDefaults(await start(data))!;
+    const newer = newerDefaults(await start(data));
+    const { current, changes } = newer ?? { current: NEWEST_RELEASE, changes: [] };
     assert.equal(inForce(data), before);
-    assert.is(current, { '1d5c794e': '0.4.0', '19b1e0f4': '0.5.0' }[commit] ?? '0.3.0');
+    assert.is(current, release);
 
     await start(data, ADOPT);
     assert.is(newerDefaults(await start(data)), undefined);
