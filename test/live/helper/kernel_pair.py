@@ -19,16 +19,20 @@ each scenario with what it gave. A scenario is blocks of a command, its code, `-
                     the standby's process is started again, from the table of units
   reset             the standby is brought from whatever it has to that table
   status WORD…      these fields of nbos_status of the executor
+  recorded          adds its lines as set-up calls of release 0.6.0; `<a>` stands for an import
   quota BYTES       of the executor's state
   wait SECONDS
 """
 
+import base64
 import contextvars
 import contextlib
 import glob
 import hashlib
+import hmac
 import json
 import os
+import pickle
 import queue
 import re
 import shutil
@@ -235,6 +239,8 @@ class Pair:
             return re.sub(r'process \d+', 'process N', text)
         if word in ('again', 'reset'):
             return self.restore(word == 'again', 'unloadable' in rest)
+        if word == 'recorded':
+            return self.put_calls(code.split('\n'))
         if word == 'quota':
             executor.set_up(int(rest[0]))
             return ''
@@ -264,6 +270,17 @@ class Pair:
         if shipped:
             self.apply(delta, 'unloadable' in words)
         return text_of(reply, shown)
+
+    def put_calls(self, lines):
+        texts = [re.sub(r'<([\w.]+)>', r"__import__('importlib').import_module('\1')", line)
+                 for line in lines]
+        content = pickle.dumps(list(enumerate(texts, 1)))
+        digest = hashlib.sha256(content).hexdigest()
+        blob = {'hash': digest, 'bytes': len(content), 'inline': base64.b64encode(content).decode(),
+                'mac': hmac.new(bytes.fromhex(KEY), digest.encode(), 'sha256').hexdigest()}
+        self.table['ambient:set-up'] = {'id': 'ambient:set-up', 'version': 1, 'kind': 'ambient',
+                                        'names': [], 'skeleton': blob, 'buffers': []}
+        return ''
 
     def collect(self):
         name = self.kernels[0].ask('nbos_collect_request', {})['record']

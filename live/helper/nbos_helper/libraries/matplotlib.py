@@ -9,11 +9,11 @@ from typing import Any
 
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..kernel import HELPER
-from ..library_tables import LIBRARIES, Table
 from ..naming import is_of_library, is_plain, loaded
 from ..pickling.calls import with_attributes
 from ..problems import noting
-from ..support import ABSENT, SERVICE_THREADS, TRANSIENT, adapter, place, reduces
+from ..process.registries import carry_entries
+from ..support import ABSENT, SERVICE_THREADS, TRANSIENT, adapter, reduces
 
 SERVICE_THREADS.add('matplotlib')
 ANIMATION = 'matplotlib.animation.FuncAnimation'
@@ -108,30 +108,4 @@ class MatplotlibSettings:
             matplotlib.use(backend)
 
 
-@place('colormaps of matplotlib')
-class Colormaps:
-    """name → colormap, of those that no import has registered."""
-
-    table: 'Table | None' = None
-
-    @staticmethod
-    def learn() -> None:
-        entries = getattr(getattr(loaded('matplotlib.cm'), '_colormaps', None), '_cmaps', None)
-        if Colormaps.table is None and entries is not None:
-            Colormaps.table = Table(('matplotlib.cm', '_colormaps', '_cmaps'), entries, False)
-            LIBRARIES.registries[Colormaps.table] = len(entries)
-
-    @staticmethod
-    def take() -> dict:
-        table = Colormaps.table
-        if table is None:
-            return {}
-        return {name: each for name, each in table.entries.items() if name not in table.at_import}
-
-    @staticmethod
-    def give(value: dict) -> None:
-        if Colormaps.table is not None:
-            Colormaps.table.entries.update(value)
-
-
-LIBRARIES.after_import.append(Colormaps.learn)
+carry_entries('colormaps of matplotlib', 'matplotlib.cm', '_colormaps', '_cmaps')

@@ -5,7 +5,7 @@ from typing import Any
 
 from ..naming import is_plain, is_users_module, loaded, module_names, share_freely
 from ..pickling.ended import ends_when, raises, reduce_unusable
-from ..support import ABSENT, adapter, reduces
+from ..support import ABSENT, adapter, place, reduces
 from ..wire import library_object
 
 # An iterator that is closed, or past its end, has no current value.
@@ -73,3 +73,22 @@ class NumpyOptions:
         formatter = numpy.get_printoptions()['formatter']
         numpy.set_printoptions(**value[0], formatter=formatter)
         numpy.seterr(**value[1])
+
+
+@place('formatters of NumPy')
+class NumpyFormatters:
+    # Once there were some, their absence is saved too.
+    had = False
+
+    @staticmethod
+    def take() -> dict:
+        options = getattr(loaded('numpy'), 'get_printoptions', dict)()
+        NumpyFormatters.had |= bool(options.get('formatter'))
+        return {'formatter': options.get('formatter')} if NumpyFormatters.had else {}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        import numpy
+
+        NumpyFormatters.had = True
+        numpy.set_printoptions(**value)

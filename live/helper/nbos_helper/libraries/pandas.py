@@ -10,7 +10,7 @@ from ..naming import is_plain, loaded
 from ..pickling.calls import Call, with_attributes
 from ..pickling.ended import ends_when, reduce_ended
 from ..pickling.whole import reduce_whole
-from ..support import ABSENT, adapter, reduces
+from ..support import ABSENT, adapter, place, reduces
 
 # Arrow buffers are saved as they are if they exceed the column's data by at most this factor.
 MOST_OVERSIZE = 1.1
@@ -69,14 +69,14 @@ class PandasOptions:
     """Options that differ from their defaults."""
 
     @staticmethod
-    def take():
+    def take(plain: bool = True):
         config = loaded('pandas._config.config')
         if config is None:
             return ABSENT
         changed = {}
         for key, option in config._registered_options.items():
             value = PandasOptions.value(config, key)
-            if is_plain(value) and value != option.defval:
+            if value is not option.defval and is_plain(value) == plain and value != option.defval:
                 changed[key] = value
         return changed
 
@@ -89,14 +89,33 @@ class PandasOptions:
         return at
 
     @staticmethod
-    def give(value):
+    def give(value, plain: bool = True):
         import pandas
 
-        for key in PandasOptions.take() or ():
+        for key in PandasOptions.take(plain) or ():
             if key not in value:
                 pandas.reset_option(key)
         for key, each in value.items():
             pandas.set_option(key, each)
+
+
+@place('formatters of pandas')
+class PandasFormatters:
+    """The options that hold a function, such as `display.float_format`."""
+
+    # Once there were some, their absence is saved too.
+    had = False
+
+    @staticmethod
+    def take() -> dict:
+        found = PandasOptions.take(plain=False) or {}
+        PandasFormatters.had |= bool(found)
+        return {'options': found} if PandasFormatters.had else {}
+
+    @staticmethod
+    def give(value: dict) -> None:
+        PandasFormatters.had = True
+        PandasOptions.give(value['options'], plain=False)
 
 
 @reduces('pandas.core.arrays.arrow.array.ArrowExtensionArray', 'pandas.arrays.ArrowExtensionArray')

@@ -22,6 +22,7 @@ from ..pickling.sqlite import cursor_facts
 from ..pickling.whole import SCALARS
 from ..process_tree import HAS_PROC
 from ..process.directories import NotebookFolder
+from ..process.registries import carry_entries
 from ..support import ENDED, reduces, registers
 from ..wire import ended_cursor, ended_future, make_bare, set_plain
 
@@ -44,6 +45,9 @@ ends_when(lambda limit: limit._state.name in ('EXITED', 'EXPIRED'), 'asyncio.tim
 ends_when(lambda runner: runner._state.name == 'CLOSED', 'asyncio.runners.Runner')
 ends_when(lambda server: not server.is_serving() and not server.sockets,
           'asyncio.base_events.Server')
+
+carry_entries('adapters of sqlite3', 'sqlite3', 'adapters')
+carry_entries('converters of sqlite3', 'sqlite3', 'converters')
 
 
 @registers(ENDED, 'tempfile._TemporaryFileWrapper')

@@ -21,14 +21,16 @@ from ..kernel import HELPER
 from ..library_tables import namespace_of
 from ..namespace.units import LAST_ERROR
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
-from ..problems import MAY_LOSE_SETTINGS, noting, restoring, saving
+from ..problems import MAY_LOSE_SETTINGS, Problems, noting, restoring, saving
 from ..support import PLACES, UNWATCHED_MODULES, place
+from .known_calls import only_looks
 from .module_variables import IMPORTED, is_saved_with_module
 from .portable import library_of, module_of, package_of_library, portable
 from .repeated_imports import is_unavailable
 from ..wire import ORIGINALS, Absent, Placeholder
 
 MOST_TARGETS = 200
+UNREACHED = 'the value that a cell assigned to `%s` is not restored in this process'
 
 
 def remember_before():
@@ -267,6 +269,10 @@ class ModuleValues:
             if is_saved_with_module(target[0]):
                 del ModuleValues.targets[target]
                 continue
+            if code is None:
+                # Only the name is saved, for the note of the next process.
+                found[target] = None
+                continue
             try:
                 owner = eval(code, HELPER.shell.user_ns)
                 try:
@@ -303,6 +309,9 @@ class ModuleValues:
             text, kind, key = target
             if module_of(text) in missing:
                 ModuleValues.unplaced[target] = each
+                continue
+            if not only_looks(ast.parse(text)):
+                Problems.others.setdefault(UNREACHED % (key,), 'only a call leads to its owner')
                 continue
             with restoring('values set in modules', str(key)):
                 ModuleValues.targets[target] = compile(text, '<nbos>', 'eval')
@@ -374,4 +383,5 @@ def watch_changes(text, now, before):
 
 def watch(text, kind, key):
     if len(ModuleValues.targets) < MOST_TARGETS:
-        ModuleValues.targets[text, kind, key] = compile(text, '<nbos>', 'eval')
+        code = compile(text, '<nbos>', 'eval') if only_looks(ast.parse(text)) else None
+        ModuleValues.targets[text, kind, key] = code

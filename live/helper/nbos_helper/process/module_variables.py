@@ -195,19 +195,17 @@ def is_saved_with_module(text: str) -> bool:
         elif name not in IMPORTED or issubclass(type(value), enum.Enum):
             return False
         elif is_code(value):
-            return bool(found[2]) and runs_users_code(value)
+            return bool(found[2]) and is_users_function(value)
         else:
             return is_users_object(value) or IMPORTED[name].is_saved(cls, key, value)
     return False
 
 
-def runs_users_code(function: Any) -> bool:
-    """A filled cache answers for its function, and is the only way to the cached object."""
+def is_users_function(function: Any) -> bool:
     if type(function) in (staticmethod, classmethod):
         function = function.__func__
-    if type(function) is CACHED_FUNCTION:
-        return function.cache_info().currsize == 0
-    return type(function) is types.FunctionType and is_users_module(function.__module__)
+    return type(function) in (types.FunctionType, CACHED_FUNCTION) and is_users_module(
+        getattr(function, '__module__', None))
 
 
 def loses_cached_objects(function: Any, named: set[int], saved: set[int]) -> bool:

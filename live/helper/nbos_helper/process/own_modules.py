@@ -17,12 +17,12 @@ from .module_variables import (
 )
 from .portable import module_of
 from .repeated_imports import is_unavailable
-from .set_up import last_own_call
+from .set_up import last_reload
 from .settings import Autoreload
 
 OWN_VALUES = 'values of own modules'
 TEXT = '__nbos_text__'
-# A standby repeats set-up calls, which may reset a module. This entry changes with each such call,
+# A standby repeats reloads, which reset a module. This entry changes with each reload,
 # so that the standby then gets the values again, even if they are the same as before.
 LAST_CALL = '__nbos_last_call__'
 # The functions whose cached objects a new process lacks.
@@ -65,7 +65,7 @@ class OwnValues:
                 found.setdefault((name, '', CACHING), []).append(key)
         for name in dict.fromkeys(name for name, _, _ in found):
             found[name, '', TEXT] = text_of_run(name)
-        if found and (number := last_own_call()):
+        if found and (number := last_reload()):
             found[next(iter(found))[0], '', LAST_CALL] = number
         return {**OwnValues.unplaced, **found}
 

@@ -5,11 +5,12 @@ import copy
 import re
 import types
 from collections.abc import Mapping
+from typing import Any
 
 from ..kernel import HELPER
 from ..naming import is_importable, is_listed_module, is_plain, place_in_library, place_of_export
-from .called import CODE
 
+CODE = (types.ModuleType, type, types.FunctionType, types.BuiltinFunctionType)
 IMPORT = '__import__("importlib").import_module(%r)'
 # Longer text than this is data rather than a setting.
 MOST_CHARACTERS = 2000
@@ -37,9 +38,13 @@ class Portable(ast.NodeTransformer):
     visit_ListComp = visit_SetComp = visit_DictComp = visit_GeneratorExp = visit_Lambda
 
 
-def portable(expression: ast.AST, names: 'Mapping | None' = None) -> str:
+def portable_tree(expression: ast.AST, names: 'Mapping | None' = None) -> Any:
     """`names` are those that the expression sees, by default the notebook's variables."""
-    return ast.unparse(Portable(names or HELPER.shell.user_ns).visit(copy.deepcopy(expression)))
+    return Portable(names or HELPER.shell.user_ns).visit(copy.deepcopy(expression))
+
+
+def portable(expression: ast.AST, names: 'Mapping | None' = None) -> str:
+    return ast.unparse(portable_tree(expression, names))
 
 
 def module_of(text: str) -> str:

@@ -1,7 +1,7 @@
-"""Calls by which cells set libraries up: `sklearn.set_config(…)`, `alt.renderers.enable('html')`.
+"""Calls by which cells set libraries up: `tqdm.pandas()`, `alt.renderers.enable('html')`.
 
-What such a call changes lies anywhere in the library, often where nothing can read it. So standbys
-run the same calls, in the same order.
+What such a call changes lies anywhere in the library, often where nothing can read it. A new
+process repeats the few that known_calls.py allows, and names the others in a note.
 """
 
 import ast
@@ -10,33 +10,34 @@ import pickle
 import re
 import sys
 import traceback
-from collections.abc import Iterable
+from collections.abc import Mapping
 
+from ..buffers.blobs import read_blob
 from ..cell_names import READ_CHARACTERS, no_syntax_warnings
+from ..kernel import HELPER
 from ..library_tables import namespace_of
-from ..problems import Problems, error_text
+from ..naming import is_users_module, module_names
+from ..problems import noting
 from ..support import ABSENT, adapter
 from .ambient import AMBIENT, ambient_unit, give_settings_again
 from .attached import is_call_of, watch_changes, watch_target
-from ..buffers.blobs import read_blob
-from ..kernel import HELPER
-from ..naming import is_users_module
-from .module_variables import is_saved_with_module
-from .portable import MOST_CHARACTERS, library_of, module_of, portable
+from .known_calls import (
+    ON_OBJECTS, has_constant_arguments, imported_by, is_listed, is_repeatable, needs_no_note,
+    only_looks, path_of,
+)
+from .module_variables import IMPORTED, is_saved_with_module
+from .portable import IMPORT, MOST_CHARACTERS, library_of, portable, portable_tree
 from .repeated_imports import not_imported
-from .set_up_search import Found, callee, is_worth_reading, search_cell, watch_targets
+from .set_up_search import (
+    WORTH, certain_calls, set_up_calls, sources_run, tree_worth_reading, watch_targets, with_locals,
+)
 
 # Adapters that are sent again with new calls. A standby applies them after the calls, so a setting
 # ends as it did here even if a call that was not found has changed it back.
-READ_BACK = frozenset('decimal logging matplotlib native-limits numpy-options pandas-options shell'
-                      ' torch-options warnings'.split())
-MOST_CALLS = 200
-# Packages and functions whose effect is carried anyway, so that they need no note.
-NEEDS_NO_NOTE = frozenset(
-    'torch jax sklearn pandas matplotlib seaborn keras transformers datasets decimal importlib'
-    ' set_printoptions seterr setrecursionlimit setdefaulttimeout apply'.split())
-NOTE = ('the kernel has a new process, in which these calls were not repeated: %s. Their settings '
-        'may have earlier values. To keep them, run them at the top level of a cell.')
+SENT_AGAIN = frozenset('logging matplotlib numpy-options pandas-options shell warnings'.split())
+MAX_CALLS = 200
+NOTE = ('the kernel has a new process, in which these calls were not repeated: %s. Your variables '
+        'are restored, but what the calls have set inside their library may have earlier values.')
 # Magics that run the rest of the cell, or of the line, once.
 CELL_MAGICS = re.compile(r'\A(\s*%%(time|capture)\b.*\n)+')
 LINE_MAGIC = re.compile(r'^%time +', re.MULTILINE)
@@ -52,39 +53,54 @@ class SetUp:
     is_sent = True
     # The id of `sys.last_traceback` before the running cell, which must be able to free it.
     earlier_error = 0
+    # The spec of each of the user's modules before the running cell. A reload replaces it.
+    specs: dict[str, object] = {}
 
 
-@adapter('unrepeated')
+@adapter('unrepeated', early=True)
 class Unrepeated:
     """The names of set-up calls that a new process cannot repeat. It says so once."""
 
     # name → whether a note has named it
-    names: dict = {}
-    # Made in an earlier process of the kernel, and not named yet.
-    moved: list = []
+    names: dict[str, bool] = {}
+    # Made in an earlier process of the kernel.
+    moved: set[str] = set()
 
     @staticmethod
     def take() -> 'list | None':
-        return list(Unrepeated.names.items())[-MOST_CALLS:] or ABSENT
+        return list(Unrepeated.names.items())[-MAX_CALLS:] or ABSENT
 
     @staticmethod
     def give(value: list) -> None:
-        Unrepeated.names = dict(value)
-        Unrepeated.moved = [name for name, is_told in value if not is_told]
+        Unrepeated.names.update(value)
+        Unrepeated.moved = set(Unrepeated.names)
 
     @staticmethod
     def take_notes() -> list[str]:
         if not Unrepeated.moved or not HELPER.is_watched:
             return []
-        names, Unrepeated.moved = Unrepeated.moved, []
+        names = [name for name, is_named in Unrepeated.names.items()
+                 if name in Unrepeated.moved and not is_named]
+        Unrepeated.moved = set()
         Unrepeated.names.update(dict.fromkeys(names, True))
-        return [NOTE % ', '.join(name + '()' for name in names)]
+        shown = [name if name[0] == '%' else name + '()' for name in names]
+        return [NOTE % ', '.join(shown)] if names else []
 
 
-def note_set_up(code, failed):
+def note_set_up(code: str, failed: bool) -> None:
     """Finds the calls in a cell that has run; `failed`: it ended with an error."""
     names = HELPER.shell.user_ns
-    if len(code) > READ_CHARACTERS or not is_worth_reading(code, names):
+    if len(code) > READ_CHARACTERS:
+        return
+    error = getattr(sys, 'last_traceback', None)
+    error = None if id(error) == SetUp.earlier_error else error
+    sources = list(sources_run(code, names, set()))
+    if any('reload(' in source for source, _ in [(code, names), *sources]):
+        remember_reloads(error)
+    for source, its_globals in sources:
+        if tree := tree_worth_reading(source):
+            search(tree, with_locals(tree, its_globals), {})
+    if not WORTH.search(code):
         return
     code, magics = CELL_MAGICS.subn('', code)
     try:
@@ -92,18 +108,44 @@ def note_set_up(code, failed):
             tree = ast.parse(HELPER.shell.transform_cell(LINE_MAGIC.sub('', code)))
     except (SyntaxError, ValueError, RecursionError, MemoryError):
         return
-    error = getattr(sys, 'last_traceback', None)
-    error = None if id(error) == SetUp.earlier_error else error
     # `%%capture` shows an error, but does not fail.
-    failure = frames_of(error, bool(magics)) if failed or magics and error else []
-    for found in search_cell(tree, failure):
-        remember(found)
+    until = line_of(error, bool(magics)) if failed or magics and error else sys.maxsize
+    tree.body = [each for each in tree.body if each.lineno <= until]
+    search(tree, names, certain_calls(tree.body, until))
     for node in ast.walk(tree):
-        watch_targets(node, names)
         if is_call_of('setattr', node):
             # The call may stand in code that has not run, so its owner need not exist.
             with contextlib.suppress(AttributeError, LookupError, NameError):
                 watch_patched(node)
+
+
+def search(tree: ast.AST, names: Mapping, certain: dict[ast.Call, Mapping]) -> None:
+    """`certain` has the calls that have surely run, in their order. Only those may be repeated."""
+    found = dict.fromkeys(set_up_calls(tree, names))
+    for call in [each for each in certain if each in found]:
+        repeated = portable_tree(call, certain[call])
+        if is_repeatable(repeated) and len(text := ast.unparse(repeated)) <= MOST_CHARACTERS:
+            remember(text)
+            del found[call]
+    for call in found:
+        if not needs_no_note(path_of(portable_tree(call.func, names))):
+            Unrepeated.names[name_of(call, ast.unparse(call.func))] = False
+    for node in ast.walk(tree):
+        watch_targets(node, names)
+
+
+def name_of(call: ast.Call, function: str) -> str:
+    is_magic = function.endswith('.run_line_magic')
+    return f'%{getattr(call.args[0], "value", "")}' if is_magic else function
+
+
+def remember_reloads(error: object) -> None:
+    """A reload moves its module to the end of `sys.modules`, which so has their order."""
+    broken = [frame.f_locals.get('name') for frame, _ in traceback.walk_tb(error)
+              if frame.f_globals.get('__name__') == 'importlib']
+    for name in [each for each in list(sys.modules) if each in SetUp.specs and each not in broken]:
+        if module_names(sys.modules[name]).get('__spec__') is not SetUp.specs[name]:
+            remember(ast.unparse(ast.parse(f'{RELOAD}{IMPORT % name})')))
 
 
 class Patched:
@@ -115,6 +157,7 @@ class Patched:
 def look_before(code):
     """Called before a cell: names that are made as it runs are not in its text."""
     Patched.before, SetUp.earlier_error = {}, id(getattr(sys, 'last_traceback', None))
+    SetUp.specs = {name: each.spec for name, each in IMPORTED.items()}
     if 'setattr(' not in code or len(code) > READ_CHARACTERS:
         return
     owners = []
@@ -130,7 +173,8 @@ def look_before(code):
 
 
 def is_patchable(owner: ast.AST) -> bool:
-    return library_of(owner) is not None and not is_saved_with_module(portable(owner))
+    return (library_of(owner) is not None and only_looks(portable_tree(owner))
+            and not is_saved_with_module(portable(owner)))
 
 
 def watch_patched(call):
@@ -144,27 +188,20 @@ def watch_patched(call):
         watch_target(ast.Attribute(call.args[0], call.args[1].value))
 
 
-def frames_of(error: object, is_in_magic: bool) -> list:
-    """(code, line) of the cell's frame and of the functions below it. Line 0 if nothing ran."""
-    frames = [(frame.f_code, line) for frame, line in traceback.walk_tb(error)
-              if is_users_module(frame.f_globals.get('__name__'))]
-    cells = [each for each in frames if each[0].co_name == '<module>']
-    timed = [each for each in cells if is_in_magic and each[0].co_filename.startswith('<timed')]
-    return (timed or cells or [(None, 0)])[:1] + [each for each in frames if each not in cells]
+def line_of(error: object, is_in_magic: bool) -> int:
+    """The line of the cell at which it failed, or 0 if nothing ran."""
+    cells = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(error)
+             if frame.f_code.co_name == '<module>' and frame.f_globals is HELPER.shell.user_ns]
+    timed = [each for each in cells if is_in_magic and each[0].startswith('<timed')]
+    return (timed or cells or [('', 0)])[0][1]
 
 
-def remember(found: Found) -> None:
-    package, name, text = found
-    if text is None or len(text) > MOST_CHARACTERS:
-        is_carried = not NEEDS_NO_NOTE.isdisjoint((package, name.rpartition('.')[2]))
-        if not is_carried and not is_users_module(package):
-            Unrepeated.names.setdefault(name, False)
-        return
+def remember(text: str) -> None:
     SetUp.last += 1
     # A call made again counts where it was made last.
-    SetUp.calls = [each for each in SetUp.calls if each[1] != text][1 - MOST_CALLS:]
+    SetUp.calls = [each for each in SetUp.calls if each[1] != text][1 - MAX_CALLS:]
     SetUp.calls.append((SetUp.last, text))
-    for each in READ_BACK:
+    for each in SENT_AGAIN:
         AMBIENT.values.pop(each, None)
     SetUp.is_sent = False
 
@@ -177,66 +214,42 @@ def capture_set_up():
     return [ambient_unit(UNIT_NAME, SetUp.calls)]
 
 
-def load_set_up(units: list[dict]) -> list[str]:
-    """Repeats the reloads of the user's modules, and returns the other calls that are due.
-
-    Call this before variables are loaded, so that their objects get the reloaded classes.
-    """
-    left = []
+def repeat_set_up(units: list[dict]) -> None:
+    """Call this before variables are loaded, so that their objects get the reloaded classes."""
     for unit in units:
         if unit['id'].partition(':')[2] != UNIT_NAME:
             continue
         SetUp.calls = pickle.loads(bytes(read_blob(unit['skeleton'])))
         AMBIENT.versions[UNIT_NAME] = unit['version']
-        left = [text for number, text in SetUp.calls if number > SetUp.last]
+        due = [text for number, text in SetUp.calls if number > SetUp.last]
         SetUp.last = max([SetUp.last] + [number for number, _ in SetUp.calls])
-    reloads = [text for text in left if text.startswith(RELOAD) and is_of_own_module(text)]
-    failed = make_calls(reloads)
-    return [text for text in left if (text not in reloads or text in failed) and may_repeat(text)]
+        for text in due:
+            repeat(text)
+        if due:
+            give_settings_again()
 
 
-def may_repeat(text: str) -> bool:
-    """The user's own functions may write files. Up to release 0.4.0, their calls were saved."""
-    module = module_of(text.removeprefix(RELOAD))
-    if module in not_imported():
-        return False
-    if text.startswith(RELOAD) or not is_saved_with_module(text):
-        return True
-    Unrepeated.moved.append(f'{module}.{name_of_call(text)}')
-    return False
+def repeat(text: str) -> None:
+    """Checks the rule again, because releases up to 0.6.0 saved any call with a likely name."""
+    call = ast.parse(text, mode='eval').body
+    assert isinstance(call, ast.Call)
+    path = path_of(call.func).removesuffix('()')
+    reloaded = imported_by(call.args[0]) if text.startswith(RELOAD) and call.args else ''
+    if reloaded in not_imported():
+        return
+    name = name_of(call, f'{path.partition(".")[0]}.{path.rpartition(".")[2]}')
+    if is_users_module(reloaded) or is_repeatable(call):
+        with noting(f'the call of {name}() failed in this new process'):
+            eval(text, {'get_ipython': lambda: HELPER.shell})
+    # Those releases did not read back the settings that hold a function of the user's.
+    elif not (is_listed(path, ON_OBJECTS) or needs_no_note(path) and has_constant_arguments(call)):
+        Unrepeated.names.setdefault(name, False)
+        Unrepeated.moved.add(name)
 
 
-def name_of_call(text: str) -> str:
-    return ast.unparse(callee(ast.parse(text, mode='eval').body)).rpartition('.')[2]
-
-
-def is_of_own_module(text: str) -> bool:
-    """Whether a call reloads one of the user's modules, or runs a function of one."""
-    return is_users_module(module_of(text.removeprefix(RELOAD)))
-
-
-def last_own_call() -> int:
-    """The number of the last such call, or 0."""
-    return next((number for number, text in reversed(SetUp.calls) if is_of_own_module(text)), 0)
-
-
-def note_failed_calls(failed: dict[str, str]) -> None:
-    for text, error in failed.items():
-        name = name_of_call(text)
-        Problems.others.setdefault(f'the call of {name}() failed in this new process', error)
-
-
-def make_calls(texts: Iterable[str]) -> dict[str, str]:
-    """Returns the calls that failed, with their errors."""
-    failed = {}
-    for text in texts:
-        try:
-            eval(text, HELPER.shell.user_ns)
-        except Exception as error:
-            failed[text] = error_text(error)
-    if texts:
-        give_settings_again()
-    return failed
+def last_reload() -> int:
+    """The number of the last reload of one of the user's modules, or 0."""
+    return next((number for number, text in reversed(SetUp.calls) if text.startswith(RELOAD)), 0)
 
 
 def forget_set_up():

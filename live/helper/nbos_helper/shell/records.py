@@ -38,9 +38,7 @@ from ..packages import LOADED_PACKAGES
 from .backlog import BACKLOG
 from .pins import Pin, caveat_pins, find_pins
 from .progress import refusing_imports
-from ..process.set_up import (
-    capture_set_up, forget_set_up, load_set_up, make_calls, note_failed_calls,
-)
+from ..process.set_up import capture_set_up, forget_set_up, repeat_set_up
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.untested import find_untested, untested_libraries
@@ -403,14 +401,13 @@ def apply_update(update):
         if IMPORT_FOLDERS.replaced and not update.get('keepsExcluded'):
             return {'failed': [], 'outdated': IMPORT_FOLDERS.replaced}
         import_waiting()
-        due = load_set_up(units)
+        repeat_set_up(units)
         update_modules()
         # An imported module whose reload was refused has different code than in the executor.
         stale = sorted(IMPORT_GUARD.refused.keys() & sys.modules.keys() - known_stale)
         if stale and not update.get('keepsExcluded'):
             return {'failed': [], 'outdated': stale}
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
-        calls = make_calls(due)
         attach_loaded()
         result = apply_failed(update, result)
         attach_loaded()
@@ -423,8 +420,6 @@ def apply_update(update):
             # A class is part of a reference cycle, and stays in `__subclasses__()` until collected.
             gc.collect()
         failed += apply_ambient(units, early=False)
-        # The set-up calls that failed may have needed a setting that is restored by now.
-        note_failed_calls(make_calls(calls))
         follow_edits()
         HELPER.has_loaded = True
         failed += apply_history(units, update['count'], update['reset'])
@@ -467,7 +462,7 @@ def apply_waiting(update: dict) -> dict:
 
 
 def apply_failed(update, result):
-    """Loads failed units again, since they may have needed a set-up call or an import hook."""
+    """Loads failed units again, since they may have needed a patch or an import hook."""
     failed = {each['unit'] for each in result['failed']}
     if not failed:
         return result
