@@ -1,4 +1,5 @@
 # case: repeated calls of the standard library
+# libraries: calendar csv gc locale logging mimetypes
 import calendar, csv, gc, locale, logging, mimetypes, os, sys, time, warnings
 calendar.setfirstweekday(6)
 csv.register_dialect('pipes', delimiter='|')
@@ -21,6 +22,7 @@ gc.enable()
 print(gc.isenabled())
 
 # case: repeated calls of libraries for tables
+# libraries: numpy pandas polars sympy tqdm
 # loaded: numpy pandas polars sympy tqdm.auto matplotlib.units
 import numpy as np, pandas as pd, polars as pl, sympy
 from matplotlib import units
@@ -38,6 +40,7 @@ sympy.printing.printer.Printer.set_global_settings(order='lex')
 print(sympy.sstr(sympy.Symbol('x') + 1))
 
 # case: repeated calls of libraries for models
+# libraries: torch datasets transformers
 # loaded: torch datasets transformers
 import datasets, torch, transformers
 torch.set_flush_denormal(True)
@@ -52,6 +55,7 @@ print(datasets.is_caching_enabled(), transformers.logging.is_progress_bar_enable
 print(datasets.is_progress_bar_enabled())
 
 # case: repeated calls of Keras
+# libraries: keras
 # env: KERAS_BACKEND=jax
 # loaded: keras
 import keras
@@ -64,6 +68,7 @@ print(keras.config.floatx(), keras.config.epsilon())
 print(keras.config.image_data_format())
 
 # case: repeated calls for the notebook's display and event loop
+# libraries: matplotlib
 import asyncio, nest_asyncio2
 from matplotlib_inline.backend_inline import set_matplotlib_formats
 from matplotlib.figure import Figure
@@ -76,6 +81,7 @@ print(Figure in get_ipython().display_formatter.formatters['image/svg+xml'])
 print(hasattr(asyncio, '_nest_patched'))
 
 # case: repeated calls of further libraries
+# libraries: nltk plotly seaborn xarray
 # runs: nightly
 # loaded: altair cv2 nltk plotly.offline seaborn xarray
 import altair as alt, cv2, matplotlib, nltk, plotly, seaborn as sns, xarray as xr
@@ -95,6 +101,7 @@ print(cv2.getNumThreads(), cv2.useOptimized(), plotly.io.renderers.default)
 print(matplotlib.colors.to_rgb('b'), xr.get_options()['display_width'])
 
 # case: checkpoint that peft has loaded before a training
+# libraries: peft
 # loaded: torch peft
 import peft, torch
 torch.manual_seed(0)
@@ -110,6 +117,7 @@ optimizer.step()
 print(model(torch.ones(4)).tolist())
 
 # case: node attributes that were set before a simulation
+# libraries: networkx
 # loaded: networkx
 import networkx as nx
 graph = nx.path_graph(3)
@@ -120,6 +128,7 @@ graph.nodes[1]['infected'] = True
 print(nx.get_node_attributes(graph, 'infected'))
 
 # case: CSV log of Stable-Baselines3
+# libraries: stable_baselines3
 # runs: nightly
 # loaded: stable_baselines3
 from stable_baselines3.common.logger import configure
@@ -131,3 +140,19 @@ log.dump()
 log.record('reward', 2)
 log.dump()
 print(open('logs/progress.csv').read())
+
+# case: log file of Loguru
+# libraries: loguru
+# runs: nightly
+from loguru import logger
+logger.remove()
+logger.add('train.log', mode='w', format='{extra[run]} {message}', level='INFO', rotation='1 MB')
+logger.configure(extra={'run': 'first'})
+bound = logger.bind(run='bound')
+logger.info('one')
+# %%
+logger.debug('hidden')
+bound.info('two')
+# %%
+logger.info('three')
+print(open('train.log').read())

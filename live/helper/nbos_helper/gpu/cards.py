@@ -41,6 +41,8 @@ class Cards:
         self.is_metered = False
         # The GPUs visible to child processes between cells, once CUDA has started on a shared GPU.
         self.home: Sequence[int] = ()
+        # The value of CUDA_VISIBLE_DEVICES by which a cell has chosen the CPU, or None.
+        self.hidden_by: str | None = None
         # Held by the helper around its own CUDA calls, which would block in a parked process.
         self.lock = threading.RLock()
         # Lines for the user, shown under the next cell that ends.
@@ -53,7 +55,8 @@ class Cards:
         # Numbers are those of nvidia-smi.
         os.environ['CUDA_DEVICE_ORDER'] = 'PCI_BUS_ID'
         put(os.environ, ','.join(map(str, devices)), LEASED)
-        put(os.environ, ','.join(map(str, shown)), VISIBLE, MAPPED)
+        visible = ','.join(map(str, shown)) if self.hidden_by is None else self.hidden_by
+        put(os.environ, visible, VISIBLE, MAPPED)
 
     def end_lease(self) -> None:
         self.lend(self.home if self.has_started and not self.is_parked else ())
@@ -70,6 +73,8 @@ class Cards:
 
     def finds_cards(self) -> bool:
         """Under a lease: False if a library has started without cards, and will find none."""
+        if self.hidden_by is not None:
+            return True
         if GPU_IMPORTS.misled():
             return False
         if self.has_started or not self.is_doubtful or self.driver is None:
@@ -134,13 +139,28 @@ class Environment(LeasedEnvironment):
 
     def __getitem__(self, key: str) -> str:
         # Literals are interned. The keys of a loop that copies all variables are not.
-        if key is VISIBLE or key is TORCH_CHECK:
+        if (key is VISIBLE or key is TORCH_CHECK) and CARDS.hidden_by is None:
             if not CARDS.has_started:
                 GUARD.stop()
                 if not CARDS.lease:
                     Unleased.note_look()
             GPU_IMPORTS.note_look(bool(CARDS.lease))
         return super().__getitem__(key)
+
+    def __setitem__(self, key: str, value: str) -> None:
+        """A choice of the CPU holds for later cells, if it comes before CUDA has started."""
+        # `os.environ.update(copy)` puts the empty value of a cell without GPUs back.
+        is_put_back = key is not VISIBLE and sys._getframe(1).f_code.co_name == 'update'
+        if key == VISIBLE and not (is_put_back and value == self.get(MAPPED)):
+            CARDS.look(may_have_tried=False)
+            hides = str(value).split(',')[0].strip() in ('', '-1') and not CARDS.has_started
+            CARDS.hidden_by = value if hides else None
+        super().__setitem__(key, value)
+
+    def __delitem__(self, key: str) -> None:
+        if key == VISIBLE:
+            CARDS.hidden_by = None
+        super().__delitem__(key)
 
     def warn(self, text: str) -> None:
         CARDS.notes.append(text)

@@ -2,8 +2,8 @@
 
 from . import (  # noqa: F401 Importing a file registers it.
     chromadb, dask, datasets, duckdb, fastai, gymnasium, h5py, httpx, jax, joblib, keras, lightgbm,
-    lightning, lxml, matplotlib, mlflow, multiprocessing, numba, numpy, omegaconf, openai, pandas,
-    pillow, plotly, polars, pyarrow, pyro, requests, rich, safetensors, sklearn, soundfile,
+    lightning, loguru, lxml, matplotlib, mlflow, multiprocessing, numba, numpy, omegaconf, openai,
+    pandas, pillow, plotly, polars, pyarrow, pyro, requests, rich, safetensors, sklearn, soundfile,
     sqlalchemy, stable_baselines3, standard, statsmodels, tensorboard, tensorflow, torch, tqdm,
     urllib3, wandb,
 )

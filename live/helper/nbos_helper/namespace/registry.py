@@ -119,6 +119,8 @@ class Registry:
 
     # Places that a cell does not reach. What their code changes is found when the kernel is idle.
     callbacks: frozenset = frozenset()
+    # place → sift(run, its values, whether some were refused), which may take values out.
+    sifters: dict = {}
 
     def __init__(self, user_ns=None, places=frozenset(), attached=dict):
         if user_ns is None:

@@ -190,6 +190,9 @@ def dump_all(question):
     def dump(roots, careful=False, reasons=None):
         items = [question.item(root) for root in roots]
         result = dump_roots(run, roots, items, careful)
+        sift = run.registry.sifters.get(roots[0][1]) if len(roots) == 1 else None
+        if sift and sift(run, items[0][2], result.findings.has_refused):
+            result = dump_roots(run, roots, items, careful)
         if reasons is None or len(roots) == 1:
             reasons = reasons_of(run, result)
             run.remarks.update((shown_name(run, roots[0]), remark)

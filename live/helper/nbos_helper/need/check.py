@@ -27,7 +27,7 @@ from .walk import ABSENT, Walk, ancestors, class_names, imported
 UNCALLED_PLACES = frozenset((
     'operators of torch.library', 'open contexts of torch', 'global state of Keras', 'magics',
     'values of own modules', 'last error', 'hooks and patches of libraries',
-    'values set in modules',
+    'values set in modules', 'formatters of pandas', 'formatters of NumPy',
 ))
 
 

@@ -16,6 +16,7 @@ from ..buffers.blobs import read_blob, write_blob
 from ..buffers.maps import LIBC
 from ..gpu.cards import CARDS
 from ..gpu.imports import GPU_IMPORTS
+from ..gpu.numbering import LEASED, MAPPED, VISIBLE
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
 from ..naming import is_installed, is_lazy, module_names
@@ -30,8 +31,9 @@ from .repeated_imports import NOT_IMPORTED, import_again, not_imported
 from .secrets import with_secrets, without_secrets
 
 # Keys of the environment that belong to a process or its host.
-OWN_ENVIRONMENT = ('CUDA_', 'LD_', 'JPY_', 'NBOS_', 'DYLD_')
-PROCESS_VARIABLES.update('HOSTNAME PWD OLDPWD SHLVL _'.split())
+OWN_ENVIRONMENT = ('JPY_', 'NBOS_')
+PROCESS_VARIABLES.update('HOSTNAME PWD OLDPWD SHLVL _ CUDA_DEVICE_ORDER'.split())
+PROCESS_VARIABLES.update((LEASED, MAPPED, VISIBLE))
 # Loaded by the kernel when it needs them, not by the user.
 KERNEL_PACKAGES = frozenset(
     'ipykernel IPython zmq tornado jupyter_client debugpy _pydevd_bundle pydevd anyio'
@@ -249,6 +251,21 @@ class Environment:
             # An earlier release may have saved a variable of its process.
             if is_users(key):
                 put_variable(key, text and with_secrets(text))
+
+
+@adapter('hidden-gpus', early=True, is_setting=True)
+class HiddenGpus:
+    """The value of CUDA_VISIBLE_DEVICES by which a cell has chosen the CPU."""
+
+    @staticmethod
+    def take() -> dict[str, str]:
+        return {} if CARDS.hidden_by is None else {VISIBLE: CARDS.hidden_by}
+
+    @staticmethod
+    def give(value: dict[str, str]) -> None:
+        if value.get(VISIBLE) != CARDS.hidden_by:
+            CARDS.hidden_by = value.get(VISIBLE)
+            CARDS.lend(CARDS.lease)
 
 
 def is_users(key):

@@ -51,6 +51,7 @@ READ_BACK = {
     'gymnasium': 'register register_envs',
     'jax': r'config\.update register_(pytree\w+|dataclass|static)',
     '(tensorflow|keras)': 'set_(global|dtype)_policy register_keras_serializable',
+    'loguru': 'add remove configure patch (en|dis)able',
     'matplotlib': r'use switch_backend ion ioff xkcd set\w* rcParams\.update register(_cmap)?',
     'numpy': 'set_printoptions seterr',
     'omegaconf': r'register_\w*resolver',

@@ -1,21 +1,28 @@
-"""What else in a module holds one of its variables, as `def train(config=CONFIG)` does.
+"""What the functions of a module hold: defaults, closures and attributes.
 
-Restoring CONFIG replaces the object, so its holders must get the new one too. A holder is a
-function or a `functools.partial`: other objects are saved together with what they hold.
+Restoring CONFIG replaces the object, so a holder such as `def train(config=CONFIG)` must get the
+new one too. A function may also have state of its own, as a decorator that counts calls has.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
-from functools import partial
-from types import FunctionType
+import dis
+from collections.abc import Iterable, Iterator
+from functools import lru_cache, partial
+from types import CodeType, FunctionType
 from typing import Any
+
+from ..namespace.salvage import can_change
+from ..naming import is_users_module
 
 # Values of these types lose their identity in a pickle, or have it by chance.
 WITHOUT_IDENTITY = frozenset((type(None), bool, int, float))
 MOST_DEPTH = 3
 MOST_ENTRIES = 1_000
+MAX_LAYERS = 8
+# Begins the name of a part of a function's own state.
+STATE = '@'
 
 
 def unwrapped(value: Any) -> Any:
@@ -69,12 +76,83 @@ def put_held(value: object, name: str, held: object, shared: set[int]) -> None:
         vars(partial)['__setstate__'](holder, (holder.func, given, holder.keywords, vars(holder)))
     elif type(holder) is partial:
         holder.keywords[name] = held
-    elif name in cells_of(holder):
+    else:
+        put_in_function(holder, name, held)
+
+
+def put_in_function(holder: FunctionType, name: str, held: object) -> None:
+    if name in cells_of(holder):
         cells_of(holder)[name].cell_contents = held
     elif holder.__kwdefaults__ and name in holder.__kwdefaults__:
         holder.__kwdefaults__[name] = held
     else:
         holder.__defaults__ = tuple(reversed({**positional_defaults(holder), name: held}.values()))
+
+
+def layers_of(value: Any) -> list[FunctionType]:
+    """The user's functions among this one and those that it wraps or encloses."""
+    found, waiting = [], [value]
+    while waiting and len(found) < MAX_LAYERS:
+        each = waiting.pop(0)
+        each = each.__func__ if type(each) in (staticmethod, classmethod) else each
+        if type(each) is FunctionType and each not in found:
+            found.append(each)
+            waiting += [vars(each).get('__wrapped__'), *enclosed_by(each).values()]
+    return [each for each in found if is_users_module(each.__globals__.get('__name__'))]
+
+
+@lru_cache(4096)
+def assigned_cells(code: CodeType) -> frozenset[str]:
+    """The enclosed variables that a function, or one inside it, assigns with `nonlocal`."""
+    names = {each.argval for each in dis.get_instructions(code) if each.opname == 'STORE_DEREF'}
+    inner = [assigned_cells(each) for each in code.co_consts if type(each) is CodeType]
+    return frozenset(names.union(*inner).intersection(code.co_freevars))
+
+
+def changing_cells(function: FunctionType) -> dict[str, object]:
+    return {name: each for name, each in enclosed_by(function).items()
+            if can_change(each) or name in assigned_cells(function.__code__)}
+
+
+def state_of(value: Any, checksum: int) -> Iterator[tuple[str, object]]:
+    """(part, value) for all that calls of a function can change in it.
+
+    A default is named with the `checksum` of the module's text, so that an edit of it takes effect.
+    """
+    if type(value) is FunctionType and not (
+            value.__closure__ or value.__defaults__ or value.__kwdefaults__ or vars(value)):
+        return
+    for at, function in enumerate(layers_of(value)):
+        defaults = {**positional_defaults(function), **(function.__kwdefaults__ or {})}
+        tables = {
+            'cell': changing_cells(function),
+            f'default-{checksum}': {
+                name: each for name, each in defaults.items() if can_change(each)},
+            'attribute': {name: each for name, each in vars(function).items() if name[:2] != '__'},
+        }
+        yield from ((f'{STATE}{at} {kind} {name}', each)
+                    for kind, table in tables.items() for name, each in table.items())
+
+
+def put_state(value: Any, part: str, held: object, checksum: int) -> None:
+    """Does nothing if an edit has removed the part."""
+    at, kind, name = part.removeprefix(STATE).split(' ', 2)
+    for function in layers_of(value)[int(at):][:1]:
+        if kind == 'attribute':
+            vars(function)[name] = held
+        elif kind == f'default-{checksum}' or kind == 'cell' and name in cells_of(function):
+            put_in_function(function, name, held)
+
+
+def stateful_closures(values: Iterable[Any]) -> set[int]:
+    """The ids of the functions that a factory has made around a variable which changes.
+
+    No import finds these by name, so they are saved whole, like those of the notebook.
+    """
+    made = [each for each in values if type(each) is FunctionType and each.__closure__
+            and '<locals>' in each.__qualname__ and each in layers_of(each)]
+    changing = {id(cells_of(each)[name]) for each in made for name in changing_cells(each)}
+    return {id(each) for each in made if not changing.isdisjoint(map(id, each.__closure__ or ()))}
 
 
 def ids_within(values: Iterable[object], depth: int = MOST_DEPTH) -> set[int]:

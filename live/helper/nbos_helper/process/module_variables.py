@@ -1,41 +1,45 @@
 """Which variables of the user's modules are saved, and which a repeated import makes anew.
 
-Data, models and the user's objects are always saved. Any other value is saved if it was assigned
-after the import, as with `global tokenizer`: no import would bring that value back.
+Every object is saved, as if the notebook held it, unless each import makes it alike. One that the
+import has made and that cannot be saved, such as a client of a service, is made anew with a note.
 """
 
 from __future__ import annotations
 
-import argparse
+import contextlib
 import enum
 import functools
 import inspect
-import io
 import itertools
-import os
-import random
 import re
 import sys
+import threading
 import types
 import weakref
+import zlib
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..library_tables import LIBRARIES, namespace_of
+from ..namespace.salvage import can_change
 from ..naming import (
-    is_made_by_hand, is_users_module, module_names, modules_stamp, place_in_library, type_name,
+    full_name, is_made_by_hand, is_users_module, module_names, modules_stamp, type_name,
 )
 from ..pickling.caches import is_data, results_of
-from ..pickling.refused import refusal_of
+from ..pickling.made_again import Plain
 from .ambient import START
-from .module_holders import enclosed_by
-from .portable import module_of
+from .module_holders import state_of, stateful_closures
+from .portable import CODE, module_of
 
-CODE = (types.ModuleType, types.FunctionType, types.BuiltinFunctionType, type)
 METHODS = (types.BuiltinMethodType, types.MethodType, types.MethodWrapperType)
+# Objects that hold the user's work. If one cannot be saved, it pins the kernel.
 MODEL_PACKAGES = frozenset(
     'catboost keras lightgbm omegaconf sklearn tokenizers torch transformers xgboost'.split())
-STATEFUL_CLASSES = (argparse.Namespace, itertools.count, random.Random, types.SimpleNamespace)
+ESSENTIAL_CLASSES = frozenset(('sqlite3.Connection',))
+# Modules and classes whose objects have no state, or keep it where it is saved anyway.
+ALIKE = frozenset(
+    'typing typing_extensions enum types.GenericAlias types.UnionType re.Pattern logging.Logger'
+    ' _thread.lock _thread.RLock ctypes.CDLL'.split())
 CACHED_FUNCTION = type(functools.cache(id))
 # A cache with more results than this only saves time.
 MOST_CACHED = 8
@@ -97,62 +101,97 @@ class Imported:
 
     def __init__(self, name: str, spec: object, earlier: Imported | None) -> None:
         self.name, self.spec = name, spec
+        is_same_run = earlier is not None and earlier.spec is spec
+        self.text: bytes = earlier.text if earlier and is_same_run else text_of(name)
+        self.checksum = zlib.crc32(self.text)
         # The id of each member's last saved value. A reload keeps members that it does not assign.
         self.saved: dict[tuple[str, str], int] = {}
         # The members that are saved even when they get a function, as `activation = None` may.
         self.variables: set[tuple[str, str]] = set()
-        # The objects that each process makes for itself, by id.
-        self.remade: dict[int, Callable[[], object]] = {}
-        for cls, key, value in members_of(name):
-            if key[:2] == '__':
-                continue
+        # The objects that the import has made, by id.
+        self.made: dict[int, Callable[[], object]] = {}
+        # The ids of those that belong to a library, that were never saved, and that cannot be.
+        self.of_libraries: set[int] = set()
+        self.untried: set[int] = set()
+        self.unsavable: set[int] = set()
+        for cls, key, value in self.members():
             was_saved = earlier is not None and earlier.saved.get((cls, key)) == id(value)
             if was_saved:
                 self.saved[cls, key] = id(value)
-            if was_saved or is_always_saved(value):
+            # A function's state may be a library's own table, which its decorator has given it.
+            if was_saved or is_essential(value) and not (':' in key and can_change(value)):
                 self.variables.add((cls, key))
-            elif not is_code(value):
-                self.remade[id(value)] = reference_to(value)
+            elif not is_code(value) or (cls, key) in self.variables:
+                self.made[id(value)] = reference_to(value)
+                if not is_alike(value):
+                    self.untried.add(id(value))
+                if cls and ':' not in key and not self.names(key):
+                    # A base class or a decorator has added it, as ABC adds `_abc_impl`.
+                    self.of_libraries.add(id(value))
+
+    def names(self, word: str) -> bool:
+        return bool(re.search(rb'\b%s\b' % re.escape(word.encode()), self.text))
+
+    def members(self) -> Iterator[tuple[str, str, object]]:
+        """The members of the module, and as `function:part` the state of its functions."""
+        members = list(members_of(self.name))
+        closures = stateful_closures(value for cls, _, value in members if not cls)
+        for cls, key, value in members:
+            if id(value) in closures:
+                self.variables.add((cls, key))
+            elif (cls, key) not in self.variables and is_code(value):
+                yield from ((cls, f'{key}:{part}', each)
+                            for part, each in state_of(value, self.checksum))
+            if key[:2] != '__':
+                yield cls, key, value
 
     def is_saved(self, cls: str, key: str, value: object) -> bool:
-        if key[:2] == '__':
+        is_made = self.has_made(value)
+        if is_made and (id(value) in self.unsavable or id(value) in self.of_libraries):
             return False
-        if is_always_saved(value) or self.saved.get((cls, key)) == id(value):
+        if self.saved.get((cls, key)) == id(value) or ':' not in key and is_essential(value):
             return True
         if is_code(value):
             return (cls, key) in self.variables and not is_lazy_table(value)
-        return not (self.remakes(value) or any(each.remakes(value) for each in IMPORTED.values()))
+        return not (is_made and is_alike(value))
 
-    def shared_with(self, in_notebook: set[int]) -> dict[tuple[str, str, str], object]:
-        """The objects that a notebook's variable saves anyway, as after `from m import parser`.
-
-        The module must get the same copy, not a new object. Its other objects of that library are
-        saved too, because they may be parts of the first, as a subparser is.
-        """
-        if in_notebook.isdisjoint(self.remade):
-            return {}
-        objects = {(self.name, cls, key): value for cls, key, value in members_of(self.name)
-                   if self.remakes(value) and not is_users_object(value)
-                   and refusal_of(type(value)) is None and place_in_library(key, value) is None}
-        packages = {package_of(each) for each in objects.values() if id(each) in in_notebook}
-        return {key: each for key, each in objects.items() if package_of(each) in packages}
-
-    def remakes(self, value: object) -> bool:
-        return id(value) in self.remade and self.remade[id(value)]() is value
+    def has_made(self, value: object) -> bool:
+        return id(value) in self.made and self.made[id(value)]() is value
 
 
 IMPORTED: dict[str, Imported] = {}
 
 
+def text_of(name: str) -> bytes:
+    with contextlib.suppress(OSError), open(module_names(sys.modules[name])['__file__'], 'rb') as f:
+        return f.read()
+    return b''
+
+
 def note_imports(is_renewed: bool = False) -> None:
     """Adds new and reloaded modules to `IMPORTED`. With `is_renewed`, reads all modules again."""
-    modules = OwnModules.found()
+    modules, added = OwnModules.found(), []
     for name in IMPORTED.keys() - modules.keys():
         del IMPORTED[name]
     for name, module in modules.items():
         spec, earlier = module_names(module).get('__spec__'), IMPORTED.get(name)
         if is_renewed or earlier is None or earlier.spec is not spec:
             IMPORTED[name] = Imported(name, spec, earlier)
+            added.append(IMPORTED[name])
+    if untried := set().union(*(each.untried for each in added)):
+        # As after `from absl.flags import FLAGS`. A copy would no longer be the library's object.
+        tables = [module_names(module) for name, module in list(sys.modules.items())
+                  if name not in modules and name not in ('__main__', '__mp_main__', 'builtins')]
+        values = itertools.chain(*(each.values() for each in tables))
+        found = untried.intersection(map(id, values))
+        for each in added:
+            each.of_libraries |= found & each.untried
+
+
+def has_thread(name: str) -> bool:
+    """Whether a running thread executes code of this module."""
+    return any(name in (type(each).__module__, getattr(vars(each).get('_target'), '__module__', ''))
+               for each in threading.enumerate())
 
 
 LIBRARIES.after_import_or_reload.append(note_imports)
@@ -191,7 +230,7 @@ def is_saved_with_module(text: str) -> bool:
                 value = value.__func__
             if type(value) is types.FunctionType:
                 return value.__module__ == name
-            return type_name(type(value), '__module__') == name or is_always_saved(value)
+            return type_name(type(value), '__module__') == name or is_essential(value)
         elif name not in IMPORTED or issubclass(type(value), enum.Enum):
             return False
         elif is_code(value):
@@ -208,40 +247,53 @@ def is_users_function(function: Any) -> bool:
         getattr(function, '__module__', None))
 
 
-def loses_cached_objects(function: Any, named: set[int], saved: set[int]) -> bool:
-    """Whether a loader or a singleton has objects with state in a cache that is not saved.
+def loses_cached_objects(function: Any, named: set[int]) -> bool:
+    """Whether a loader has objects with state in its `functools.cache`, which is not saved.
 
-    Mutable data counts if a variable names it, because cells then often change it.
+    An array or a table counts if a variable names it, because cells then often change it.
     """
-    if type(function) is CACHED_FUNCTION:
-        is_few = 0 < function.cache_info().currsize <= MOST_CACHED
-        kept = [result for _, result in results_of(function)] if is_few else []
-    else:
-        kept = [each for table in enclosed_by(function).values()
-                if type(table) is dict and len(table) <= MOST_CACHED and id(table) not in saved
-                for each in table.values()]
-    return any(has_state(each) or id(each) in named and type(each).__hash__ is None
-               for result in kept
-               for each in (result[:MOST_CACHED] if type(result) is tuple else (result,))
-               if not is_code(each))
+    function = function.__func__ if type(function) in (staticmethod, classmethod) else function
+    if type(function) is not CACHED_FUNCTION or function.cache_info().currsize > MOST_CACHED:
+        return False
+    return is_users_function(function) and any(
+        has_state(each) or can_change(each) and not is_alike(each) and (
+            id(each) in named or not is_data(each) or isinstance(each, (list, dict, set)))
+        for _, result in results_of(function)
+        for each in (result[:MOST_CACHED] if type(result) is tuple else (result,))
+        if not is_code(each))
 
 
-def is_always_saved(value: Any) -> bool:
+def is_essential(value: Any) -> bool:
     if type(value) in METHODS:
         # As after `log = HISTORY.append`.
-        return value.__self__ is not None and is_always_saved(value.__self__)
-    return not is_code(value) and (has_state(value) or is_data(value) or is_log(value))
+        return value.__self__ is not None and is_essential(value.__self__)
+    return not is_code(value) and (has_state(value) or is_data(value))
+
+
+def is_alike(value: Any) -> bool:
+    """Whether a repeated import gives an object that is as good as this one."""
+    if type(value) in METHODS:
+        return is_code(value.__self__) or is_alike(value.__self__)
+    return is_marker(value) or any(
+        full_name(each) in ALIKE or type_name(each, '__module__') in ALIKE
+        and each.__name__ not in ('Generic', 'Protocol') for each in type(value).__mro__)
+
+
+def is_marker(value: object) -> bool:
+    """Code compares an empty object such as `MISSING = Missing()` by identity."""
+    cls = type(value)
+    return (cls.__bases__ == (object,) and cls.__basicsize__ <= Plain.__basicsize__
+            and not (namespace_of(value) or getattr(cls, '__slots__', ())))
 
 
 def is_code(value: object) -> bool:
+    """Includes what a library's decorator has made of a function."""
     cls = type(value)
-    return issubclass(cls, CODE) or hasattr(cls, '__get__') or is_lazy_table(value)
-
-
-def package_of(value: object) -> str:
-    """The top-level package of the value's class, or of its object's if it is a method."""
-    owner = value.__self__ if type(value) in METHODS else value
-    return type_name(type(owner), '__module__').partition('.')[0]
+    if cls in METHODS or cls is functools.partial:
+        return cls is types.BuiltinMethodType and isinstance(
+            getattr(value, '__self__', None), (types.ModuleType, type, type(None)))
+    return issubclass(cls, CODE) or hasattr(cls, '__get__') or is_lazy_table(value) or (
+        '__wrapped__' in namespace_of(value) and not is_users_object(value))
 
 
 def is_users_object(value: object) -> bool:
@@ -256,24 +308,13 @@ def is_lazy_table(value: object) -> bool:
 
 
 def has_state(value: object) -> bool:
-    """Whether it is a model, settings, or an object of the user. Imports make the others anew."""
+    """Whether it is a model, a database, or an object of the user."""
     cls = type(value)
-    if cls in STATEFUL_CLASSES:
-        return True
-    if cls.__bases__ == (object,) and not (namespace_of(value) or hasattr(cls, '__slots__')):
-        # Code compares a marker such as `MISSING = Missing()` by identity.
+    if is_marker(value):
         return False
     names = [type_name(each, '__module__') for each in cls.__mro__]
-    if any(map(is_users_module, names)):
+    if full_name(cls) in ESSENTIAL_CLASSES or any(map(is_users_module, names)):
         return True
     # A library's own registry, such as `ACT2FN` of transformers, must not become a copy.
     return any(each.partition('.')[0] in MODEL_PACKAGES for each in names) and (
         id(value) not in map(id, module_names(sys.modules.get(names[0])).values()))
-
-
-def is_log(value: Any) -> bool:
-    """An open text file for writing. A repeated import may open another, named after the time."""
-    if type(value) is not io.TextIOWrapper or getattr(value.buffer, 'closed', True):
-        return False
-    name = getattr(value, 'name', None)
-    return isinstance(name, (str, os.PathLike)) and value.writable() and os.path.isfile(name)

@@ -6,14 +6,15 @@ import sys
 from typing import Any
 
 from ..kernel import HELPER
+from ..pickling.whole import can_travel
 from ..problems import Problems, noting
 from ..support import MODULE_VARIABLES, place
 from ..gpu.imports import GPU_IMPORTS
 from .attached import ModuleValues
 from .module_edits import LOADED, text_of_run
-from .module_holders import held_by, ids_within, put_held
+from .module_holders import STATE, held_by, ids_within, put_held, put_state
 from .module_variables import (
-    IMPORTED, is_of_enum, loses_cached_objects, members_of, note_imports,
+    IMPORTED, has_thread, is_of_enum, loses_cached_objects, members_of, note_imports,
 )
 from .portable import module_of
 from .repeated_imports import is_unavailable
@@ -29,6 +30,9 @@ LAST_CALL = '__nbos_last_call__'
 CACHING = '__nbos_caching__'
 UNCACHED = '`%s.%s` creates its cached object again in this process, so changes may be lost'
 ONLY_IN_VARIABLES = 'only variables that hold the old object keep them'
+# The objects that the import has made, and that cannot be saved.
+UNSAVED = '__nbos_unsaved__'
+MADE_ANEW = 'the import has made %s anew in this process, without later changes'
 
 
 @place(OWN_VALUES)
@@ -37,37 +41,65 @@ class OwnValues:
 
     # The values of modules that this process could not import. A later attempt may succeed.
     unplaced: dict[tuple, object] = {}
+    # The names of the objects that the last `take` has left out, because they cannot be saved.
+    unsaved: list[str] = []
 
     @staticmethod
     def take():
         OwnValues.unplaced = {key: each for key, each in OwnValues.unplaced.items()
                               if key[0] not in sys.modules}
-        found, held, callables = {}, {}, {}
+        found, held, others, unsaved = {}, {}, {}, {}
         note_imports()
-        in_notebook = notebook_ids() if IMPORTED else set()
         for name, imported in list(IMPORTED.items()):
-            found.update(imported.shared_with(in_notebook))
-            for cls, key, value in members_of(name):
+            for cls, key, value in imported.members():
                 if imported.is_saved(cls, key, value):
                     found[name, cls, key] = value
                     imported.saved[cls, key] = id(value)
-                elif not cls and key[:1] != '_' and callable(value):
-                    callables[name, key] = value
+                elif id(value) in imported.unsavable and imported.has_made(value):
+                    if ':' not in key or id(value) not in unsaved:
+                        unsaved[id(value)] = name, cls, key
+                else:
+                    others[name, cls, key] = value
+            for cls, key, value in members_of(name):
                 for part, each in held_by(value).items():
                     held[name, cls, f'{key}:{part}'] = each
         MODULE_VARIABLES.clear()
         MODULE_VARIABLES.update(found)
-        shared = ids_within(found.values()) if held or callables else set()
+        shared = ids_within(found.values()) if held or others else set()
         found.update((key, each) for key, each in held.items() if id(each) in shared)
-        named = in_notebook | shared
-        for (name, key), function in callables.items():
-            if loses_cached_objects(function, named, shared):
-                found.setdefault((name, '', CACHING), []).append(key)
+        named = notebook_ids() | shared if others else shared
+        for (name, cls, key), function in others.items():
+            if loses_cached_objects(function, named):
+                found.setdefault((name, '', CACHING), []).append(variable_name((cls, key)))
+        OwnValues.unsaved = sorted(map(variable_name, unsaved.values()))
+        for key in unsaved.values():
+            found.setdefault((key[0], '', UNSAVED), []).append(variable_name(key))
         for name in dict.fromkeys(name for name, _, _ in found):
             found[name, '', TEXT] = text_of_run(name)
         if found and (number := last_reload()):
             found[next(iter(found))[0], '', LAST_CALL] = number
         return {**OwnValues.unplaced, **found}
+
+    @staticmethod
+    def sift(run: Any, values: dict, has_refused: bool) -> bool:
+        """Takes the objects out of `values` that an import has made and no capture could save.
+
+        An import's thread uses the objects of that import, so these must not be replaced either.
+        Returns whether `values` has changed.
+        """
+        is_changed = False
+        for name, imported in IMPORTED.items():
+            untried, imported.untried = imported.untried - imported.of_libraries, set()
+            is_in_use = bool(untried) and has_thread(name)
+            for key, each in values.items() if is_in_use or untried and has_refused else ():
+                if id(each) in untried and (is_in_use or not can_travel(run, None, each)):
+                    imported.unsavable.add(id(each))
+                    IMPORTED.get(key[0], imported).saved.pop(key[1:], None)
+                    is_changed = True
+        if is_changed:
+            values.clear()
+            values.update(run.registry.attached().get(OWN_VALUES, {}))
+        return is_changed
 
     @staticmethod
     def give(value):
@@ -100,21 +132,28 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
         for each in value:
             Problems.others.setdefault(UNCACHED % (name, each), ONLY_IN_VARIABLES)
         return
+    if key == UNSAVED:
+        listed = ', '.join(f'`{each}`' for each in value)
+        Problems.others.setdefault(MADE_ANEW % listed, 'such an object cannot be saved')
+        return
     # No cell can have set an attribute that is read-only.
     with contextlib.suppress(AttributeError, TypeError):
         owner = getattr(owner, cls) if cls else owner
         if is_of_enum(owner, key):
             return
-        if part:
+        imported = IMPORTED.get(name)
+        if part.startswith(STATE):
+            put_state(vars(owner).get(key), part, value, imported.checksum if imported else 0)
+        elif part:
             put_held(vars(owner).get(key), part, value, shared)
         else:
             setattr(owner, key, value)
-            if name in IMPORTED:
-                IMPORTED[name].saved[cls, key] = id(value)
+        if imported:
+            imported.saved[cls, f'{key}:{part}' if part else key] = id(value)
 
 
 def variable_name(key: tuple[str, ...]) -> str:
-    return '.'.join(filter(None, key))
+    return '.'.join(filter(None, key)).partition(':' + STATE)[0]
 
 
 def path_in_module(path: str, values: dict) -> str:

@@ -4,7 +4,7 @@ from ..namespace.registry import Registry
 from ..support import PLACES
 from .attached import attached_values
 from .executor_only import HANDLERS_AND_LIMITS
-from .own_modules import OWN_VALUES
+from .own_modules import OWN_VALUES, OwnValues
 
 
 def values_to_save() -> dict[str, dict]:
@@ -26,3 +26,4 @@ def values_to_save() -> dict[str, dict]:
 # A view, so that it includes the places of modules that are imported later.
 REGISTRY = Registry(places=PLACES.keys(), attached=values_to_save)
 REGISTRY.callbacks = frozenset([HANDLERS_AND_LIMITS])
+REGISTRY.sifters = {OWN_VALUES: OwnValues.sift}

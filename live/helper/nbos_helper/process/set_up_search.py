@@ -20,7 +20,7 @@ from typing import Any
 
 from ..cell_names import no_syntax_warnings
 from ..kernel import HELPER
-from ..naming import is_users_module, module_names
+from ..naming import is_users_module, module_names, place_of_export
 from .attached import FUNCTIONS, is_call_of, watch_target
 from .known_calls import REPEATED, is_listed, only_looks, path_of
 from .module_variables import is_saved_with_module
@@ -152,7 +152,16 @@ def sets_up(call: ast.Call, names: Mapping) -> bool:
     is_users = is_saved_with_module(ast.unparse(function) + '(')
     if is_users or package_of_library(library) in LEFT_ALONE:
         return False
-    return name not in CHANGES or is_unsaved_object(function.value)
+    return name not in CHANGES or (
+        not changes_settings(call, names) and is_unsaved_object(function.value))
+
+
+def changes_settings(node: Any, names: Mapping) -> bool:
+    """Whether it changes a part of a library's object of settings: `defaults.steps.append(…)`."""
+    return (isinstance(node, ast.Call) and getattr(node.func, 'attr', '') in CHANGES
+            and isinstance(owner := vars(node.func)['value'], ast.Attribute)
+            and isinstance(owner.value, ast.Name)
+            and place_of_export(names.get(owner.value.id)) is not None)
 
 
 def is_unsaved_object(expression: ast.expr) -> bool:
@@ -163,10 +172,12 @@ def is_unsaved_object(expression: ast.expr) -> bool:
     return False
 
 
-def watch_targets(node: ast.AST, names: Mapping) -> None:
+def watch_targets(node: Any, names: Mapping) -> None:
     if isinstance(node, (ast.Assign, ast.AugAssign, ast.AnnAssign, ast.Delete)):
         for target in getattr(node, 'targets', None) or [node.target]:
             watch_target(target, names)
+    elif changes_settings(node, names):
+        watch_target(node.func.value, names)
     elif is_call_of('delattr', node) and isinstance(node.args[-1], ast.Constant):
         watch_target(ast.Attribute(node.args[0], node.args[-1].value), names)
 

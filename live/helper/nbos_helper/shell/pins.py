@@ -16,14 +16,15 @@ from ..naming import class_name, type_name
 from ..pickling.pickler import UNPICKLABLE
 from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
-from ..process.module_variables import CODE
 from ..process.own_modules import OWN_VALUES, OwnValues, variable_name
+from ..process.portable import CODE
 from ..process.untested import OPAQUE, Caveats, opaque_variables
 from ..process.world import Drift
 from ..room import NO_DISK, NO_MEMORY
 from ..wire import Placeholder
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
+MADE_ANEW = 'it cannot be saved, so the import of its module would make it anew'
 MAX_OPAQUE_PINS = 20
 SEARCH_DEPTH, SEARCH_WIDTH = 3, 50
 
@@ -73,6 +74,7 @@ def find_pins(unreplicated: list[dict], running: list[str]) -> list[Pin]:
 def caveat_pins() -> list[Pin]:
     """The pins for what is saved, but may be different in a new process."""
     opaque = [Pin('opaque', name, OPAQUE, cls) for name, cls in opaque_variables().items()]
+    opaque += [Pin('opaque', name, MADE_ANEW) for name in OwnValues.unsaved]
     return [*opaque[:MAX_OPAQUE_PINS], *(Pin('changed', '', reason) for reason in Drift.reasons)]
 
 
