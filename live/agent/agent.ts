@@ -427,7 +427,7 @@ class RunningAgent implements Agent {
     });
     if (!this.#isFullByFault) void this.#restarts?.poll();
     this.#diskRoom?.poll();
-    if (this.#replicas?.size) void this.#reserve.refill();
+    if (this.#replicas?.size) void this.#reserve.refill().then(() => this.#store.reserveRoom());
     this.#watchHosts();
   }
 

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { statSync, truncateSync } from 'node:fs';
 import { appendFile, statfs } from 'node:fs/promises';
-import { join, resolve, sep } from 'node:path';
+import { dirname, join, resolve, sep } from 'node:path';
 
 const MB = 2 ** 20;
 /** The reserve has its full size only on a disk with less free space than this. */
@@ -21,23 +21,20 @@ const RELEASED_MS = 60_000;
 /** The open reserves of this process. */
 const reserves = new Set<DiskReserve>();
 
-/** Holds disk space in the file `ballast`, and releases it to writes that find the disk full. */
-export class DiskReserve {
-  readonly folder: string;
-  readonly #file: string;
+/** A file of random bytes that holds disk space. */
+export class Ballast {
+  readonly file: string;
   readonly #fullBytes: number;
   #refillAt = 0;
+  #isClosed = false;
 
-  /** Until `close`, `withReserve` draws on this reserve for all files below `folder`. */
-  constructor(folder: string, fullBytes: number) {
-    this.folder = resolve(folder);
-    this.#file = join(folder, 'ballast');
+  constructor(file: string, fullBytes: number) {
+    this.file = file;
     this.#fullBytes = fullBytes;
-    reserves.add(this);
   }
 
-  get #bytes(): number {
-    return statSync(this.#file, { throwIfNoEntry: false })?.size ?? 0;
+  get bytes(): number {
+    return statSync(this.file, { throwIfNoEntry: false })?.size ?? 0;
   }
 
   /** Call periodically. Grows the reserve as far as the disk allows. Never rejects. */
@@ -50,22 +47,22 @@ export class DiskReserve {
   }
 
   async #fill(): Promise<void> {
-    const { blocks, bavail, bsize } = await statfs(this.folder);
+    const { blocks, bavail, bsize } = await statfs(dirname(this.file));
     const freeBytes = bavail * bsize;
     const share = freeBytes < LOW_BYTES ? (blocks * bsize) / SMALL_DISK_BYTES : STANDING_SHARE;
     const wanted = Math.floor(this.#fullBytes * Math.min(1, share));
-    let lacking = Math.min(wanted - this.#bytes, freeBytes - LEFT_BYTES);
+    let lacking = Math.min(wanted - this.bytes, freeBytes - LEFT_BYTES);
     // Random bytes take their space also on a file system that compresses.
-    for (; lacking > 0 && reserves.has(this); lacking -= MB)
-      await appendFile(this.#file, randomBytes(Math.min(lacking, MB)), { mode: 0o600 });
+    for (; lacking > 0 && !this.#isClosed; lacking -= MB)
+      await appendFile(this.file, randomBytes(Math.min(lacking, MB)), { mode: 0o600 });
   }
 
   /** Frees up to `bytes`. Returns false if nothing is left. */
   release(bytes: number): boolean {
     try {
-      const held = this.#bytes;
+      const held = this.bytes;
       this.#refillAt = Math.max(this.#refillAt, performance.now() + RELEASED_MS);
-      if (held > 0) truncateSync(this.#file, Math.max(0, held - bytes));
+      if (held > 0) truncateSync(this.file, Math.max(0, held - bytes));
       return held > 0;
     } catch {
       return false;
@@ -73,6 +70,23 @@ export class DiskReserve {
   }
 
   close(): void {
+    this.#isClosed = true;
+  }
+}
+
+/** Holds disk space in the file `ballast`, and releases it to writes that find the disk full. */
+export class DiskReserve extends Ballast {
+  readonly folder: string;
+
+  /** Until `close`, `withReserve` draws on this reserve for all files below `folder`. */
+  constructor(folder: string, fullBytes: number) {
+    super(join(folder, 'ballast'), fullBytes);
+    this.folder = resolve(folder);
+    reserves.add(this);
+  }
+
+  override close(): void {
+    super.close();
     reserves.delete(this);
   }
 }

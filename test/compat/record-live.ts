@@ -230,8 +230,8 @@ try {
   mkdirSync(out, { recursive: true });
   writeFileSync(join(out, 'surface.txt'), `${[...new Set(surface)].sort().join('\n')}\n`);
   // Diagnostics and virtual environments name the paths of the machine that ran this.
-  // A host's ballast is a megabyte of random bytes, which it writes anew.
-  const left = ['logs', 'LOG', 'LOG.old', '.nbos', 'jupyterlab', 'ballast'].map(
+  // A host's ballast and overflow file are megabytes of random bytes, which it writes anew.
+  const left = ['logs', 'LOG', 'LOG.old', '.nbos', 'jupyterlab', 'ballast', 'overflow'].map(
     (name) => `--exclude=${name}`,
   );
   execFileSync('tar', ['-czf', join(out, 'site.tar.gz'), ...left, '-C', site, '.']);

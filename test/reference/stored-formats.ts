@@ -78,6 +78,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'cli/live/site/joined.ts': ['`joined/joined.json`', 'id, gateway and flags of an invited host'],
     'live/agent/links/following.ts': ['`gateway-state.json`', "a voter's copy of gateway state"],
     'core/raft/log/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],
+    'live/agent/raft/overflow.ts': ['`log/overflow`', 'writes that found the disk full'],
     'live/agent/raft/identity.ts': ['Raft identity', "a replica's membership"],
     'live/log/entries.ts': ['kernel log entry', 'cells and state changes'],
     'live/log/history-format.ts': ['undo history', 'earlier states, inside the kernel state'],

@@ -13,7 +13,10 @@ const SMALL_SAVE_SHARE = 1 / 20;
 /** The bytes that one save may write to the directory's disk; undefined if it reports no size. */
 export function spareDiskBytes(folder: string): number | undefined {
   const disk = diskOf(folder);
-  if (!disk?.blocks) return undefined;
+  return disk?.blocks ? spareBytesOf(disk) : undefined;
+}
+
+export function spareBytesOf(disk: Pick<StatsFs, 'blocks' | 'bavail' | 'bsize'>): number {
   const free = disk.bavail * disk.bsize;
   const forUsers = Math.min(disk.blocks * disk.bsize * USERS_DISK_SHARE, MAX_USERS_DISK_BYTES);
   return Math.floor(Math.max(0, free - forUsers, (free - LOG_ROOM_BYTES) * SMALL_SAVE_SHARE));

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClassicLevel } from 'classic-level';
+import pLimit from 'p-limit';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import type { Entry, HardState } from '../../../core/raft/index.ts';
@@ -17,9 +18,9 @@ import {
   keysOf,
   rangeOf,
 } from './log-format.ts';
+import { type Operation, Overflow } from './overflow.ts';
 
 type Database = ClassicLevel<string, Buffer>;
-type Operation = { type: 'put'; key: string; value: Buffer } | { type: 'del'; key: string };
 
 const CHAINED_VALUE_BYTES = 4096;
 const FULL_DISK_RETRY_MS = 1_000;
@@ -50,6 +51,10 @@ interface Waiting {
 export class LevelStore implements LogStore {
   readonly #folder: string;
   readonly #log: Logger;
+  /** While it has operations, `#failed` is true, so that no read misses them. */
+  readonly #overflow: Overflow;
+  /** Until this time, batches go to the overflow file without another try of LevelDB. */
+  #overflowsUntil = 0;
   readonly #known = new Map<string, Known>();
   readonly #waitsForRoom: WaitsForRoom;
   /** The error of the batch that waits for room on the disk, if one does. */
@@ -62,14 +67,23 @@ export class LevelStore implements LogStore {
   #busy = false;
   /** A write has failed. LevelDB refuses further writes until it is reopened. */
   #failed = false;
-  #opening: Promise<void> | undefined;
+  /** Reopening LevelDB empties the overflow file, so it must not overlap with an append. */
+  readonly #repairs = pLimit(1);
   readonly #reads = new Set<Promise<unknown>>();
   #full = false;
   /** Number of fsyncs so far, for metrics. */
   syncs = 0;
   #longestMs = 0;
 
-  private constructor(folder: string, db: Database, log: Logger, waitsForRoom: WaitsForRoom) {
+  private constructor(
+    folder: string,
+    db: Database,
+    overflow: Overflow,
+    log: Logger,
+    waitsForRoom: WaitsForRoom,
+  ) {
+    this.#overflow = overflow;
+    this.#failed = overflow.operations.length > 0;
     this.#waitsForRoom = waitsForRoom;
     this.#folder = folder;
     this.#db = db;
@@ -83,7 +97,16 @@ export class LevelStore implements LogStore {
     waitsForRoom: WaitsForRoom = () => false,
   ): Promise<LevelStore> {
     const db = await withReserve(folder, () => openDatabase(folder));
-    return new LevelStore(folder, db, log, waitsForRoom);
+    const overflow = await Overflow.open(folder).catch(async (error) => {
+      await db.close();
+      throw error;
+    });
+    return new LevelStore(folder, db, overflow, log, waitsForRoom);
+  }
+
+  /** Call periodically. Takes the space for batches that find the disk full. Never rejects. */
+  reserveRoom(): Promise<void> {
+    return this.#overflow.refill();
   }
 
   async kernels(): Promise<readonly string[]> {
@@ -179,7 +202,10 @@ export class LevelStore implements LogStore {
   }
 
   async close(): Promise<void> {
+    this.#overflow.close();
     while (this.#busy) await new Promise(setImmediate);
+    // Earlier releases do not read the overflow file. If this fails, the next start tries again.
+    if (this.#overflow.operations.length > 0) await this.#read(async () => {}).catch(() => {});
     if (this.#operations.length > 0 && !this.#failed)
       await this.#wait({ first: 1, terms: [], broken: false }).catch(() => undefined);
     await this.#db.close();
@@ -255,13 +281,14 @@ export class LevelStore implements LogStore {
   }
 
   /**
-   * Writes a batch, on a full disk with space from the reserve. When that is used up, repeats the
-   * batch as long as a kernel waits for room, and fails the writes of the others.
+   * Writes a batch, on a full disk to the overflow file, and then with space from the reserve. When
+   * both are used up, repeats the batch as long as a kernel waits for room, and fails the writes of
+   * the others.
    */
   async #writeOrWait(operations: Operation[], sync: boolean, waiting: Waiting[]): Promise<void> {
     for (; ; await sleep(FULL_DISK_RETRY_MS))
       try {
-        return await withReserve(this.#folder, () => this.#write(operations, sync));
+        return await withReserve(this.#folder, () => this.#writeOrOverflow(operations, sync));
       } catch (error) {
         const all = [...waiting, ...this.#waiting];
         const failing = all.filter(({ kernel }) => !this.#waitsForRoom(kernel));
@@ -271,6 +298,21 @@ export class LevelStore implements LogStore {
         this.#stalledBy = error as NbosError;
         refuse(failing, this.#stalledBy);
       }
+  }
+
+  async #writeOrOverflow(operations: Operation[], sync: boolean): Promise<void> {
+    if (performance.now() < this.#overflowsUntil && (await this.#overflowed(operations))) return;
+    try {
+      await this.#write(operations, sync);
+    } catch (error) {
+      if (!isDiskFull(error) || !(await this.#overflowed(operations))) throw error;
+      this.#overflowsUntil = performance.now() + FULL_DISK_RETRY_MS;
+    }
+  }
+
+  /** Appends a batch to the overflow file, unless a read has made LevelDB usable again. */
+  #overflowed(operations: Operation[]): Promise<boolean> {
+    return this.#repairs(async () => this.#failed && this.#overflow.append(operations));
   }
 
   /** A batch only puts and deletes keys, so repeating it is safe whatever reached the disk. */
@@ -299,18 +341,14 @@ export class LevelStore implements LogStore {
     this.#waiting = [];
   }
 
-  /** Reopens the database after a failed write. Concurrent callers share one attempt. */
+  /** Reopens the database after a failed write. */
   async #usable(): Promise<void> {
-    if (!this.#failed) return;
-    this.#opening ??= this.#openAnew().finally(() => {
-      this.#opening = undefined;
-    });
-    await this.#opening;
+    if (this.#failed) await this.#repairs(() => (this.#failed ? this.#openAnew() : undefined));
   }
 
   /** Keeps the database open while `read` runs, even if another group's write fails meanwhile. */
   async #read<T>(read: () => Promise<T>): Promise<T> {
-    while (this.#failed) await this.#usable();
+    while (this.#failed) await withReserve(this.#folder, () => this.#usable());
     const reading = read();
     this.#reads.add(reading);
     return reading.finally(() => this.#reads.delete(reading));
@@ -320,6 +358,12 @@ export class LevelStore implements LogStore {
     await Promise.allSettled(this.#reads);
     await this.#db.close();
     this.#db = await openDatabase(this.#folder);
+    if (this.#overflow.operations.length > 0) {
+      await this.#db.batch([...this.#overflow.operations], { sync: true }).catch((error: Error) => {
+        throw failed(error.message);
+      });
+      await this.#overflow.clear();
+    }
     this.#failed = false;
   }
 

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { MemoryBudget } from '../../../live/agent/memory/budget.ts';
 import { memoryRoom } from '../../../live/agent/memory/room.ts';
 import { spareMb } from '../../../live/wire/memory-reserve.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
@@ -43,6 +44,16 @@ test("ZFS's cache counts as available, down to its least size", () => {
   const stats = `name type data\nc_min  4  ${8_000 * MB}\nl2_size  4  1\nsize  4  ${208_000 * MB}\n`;
   put(join(files.proc, 'spl/kstat/zfs/arcstats'), stats);
   assert.is(memoryRoom(false, files)!.availableMb, 220_000);
+});
+
+test('granted memory counts as taken until it is released', () => {
+  const pool = { totalMb: 10_000, availableMb: 2_000 };
+  const budget = new MemoryBudget({ poolsOf: () => [pool], shield: () => undefined });
+  const first = budget.grant('ann', 600, false)!;
+  assert.equal([budget.fits('bob', 400), budget.fits('bob', 401)], [true, false]);
+  assert.is(budget.grant('bob', 600, false), undefined);
+  first.release();
+  assert.ok(budget.grant('bob', 1_000, false));
 });
 
 test.run();

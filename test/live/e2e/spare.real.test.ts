@@ -1,8 +1,9 @@
 // time-limit: 900 s
 import { mkdirSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { Overflow } from '../../../live/agent/raft/overflow.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import { missingKernel } from './parts.ts';
@@ -64,8 +65,12 @@ scenario('a full disk ends no process, and saving resumes', 100, async ({ system
   const ann = await open(system);
   const bob = await open(system);
   const reserve = join(system.data, 'hosts/h1/ballast');
+  const overflow = join(system.data, 'hosts/h1/log/overflow');
   const checkpoint = join(disk, 'checkpoint');
-  await system.untilAvailable('the reserve is full', async () => statSync(reserve).size >= 5 * MB);
+  await system.untilAvailable(
+    'the reserve is full',
+    async () => statSync(overflow).size >= 2.5 * MB,
+  );
   const train = `weights = np.arange(1e5); open('${checkpoint}', 'wb').write(bytes(200 << 20))`;
   assert.match(await ann.run(train), 'No space left');
   await ann.until(/^not-saved: too little disk space is free to save `weights`$/);
@@ -77,7 +82,21 @@ scenario('a full disk ends no process, and saving resumes', 100, async ({ system
   assert.match(await ann.run(`os.remove('${checkpoint}'); print(os.getpid())`), `${ann.pid}`);
   await ann.until(/^verifying/);
 
+  // A program that goes on writing takes all space that the reserve releases.
   truncateSync(reserve, 0);
+  fill(checkpoint);
+  for (let n = 0; n < 20; n++) {
+    assert.is(await bob.run(`n = '${n}' * 2000; print(os.getpid())`), `${bob.pid}`);
+    fill(checkpoint);
+  }
+  rmSync(checkpoint);
+  await system.until('LevelDB has all writes', async () => {
+    await bob.run('pass');
+    return (await Overflow.open(dirname(overflow))).operations.length === 0;
+  });
+
+  truncateSync(reserve, 0);
+  truncateSync(overflow, 0);
   fill(checkpoint);
   const waiting = bob.run(`print(os.getpid()) # ${'more than a page '.repeat(500)}`);
   await system.until('the log waits', async () => system.output.includes('cells wait for room'));

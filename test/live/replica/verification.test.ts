@@ -205,6 +205,17 @@ test('only a verification that somebody waits for may use the reserve of memory'
   assert.equal([told().verification, told().pinned], ['passed', []]);
 });
 
+test('a temporary process ends when cells need its memory', async () => {
+  await start({ hosts: 1, limits: { verifyIdleMs: 10_000 } });
+  describes = () => new Promise(() => undefined);
+  await runCell(world, 0, 'x=1', 1);
+  await world.run(15_000);
+  assert.equal(states('h1'), ['ready', 'ready']);
+  world.host('h1').ram.availableMb = 900;
+  await world.run(1_000);
+  assert.equal([told().verificationLacksMemory, states('h1')], [true, ['ready', 'dead']]);
+});
+
 test('a temporary process that Linux kills is not restarted, and blames no variable', async () => {
   await start({ hosts: 1, limits: { verifyIdleMs: 10_000 } });
   describes = () => new Promise(() => undefined);
