@@ -60,4 +60,17 @@ test('a process that has imported one without a GPU is replaced', async () => {
   assert.is(await notebook.printed(SEEN), 'True True True Model');
 });
 
+test('a notebook that has hidden its GPUs finds none, until it shows them again', async () => {
+  const finds = 'import torch; print(torch.cuda.is_available())';
+  for (const value of ['-1', '']) {
+    notebook = await host.notebook();
+    await notebook.printed(`import os; os.environ['CUDA_VISIBLE_DEVICES'] = '${value}'`);
+    assert.is(await notebook.printed(finds), 'False');
+    await hibernate();
+    assert.is(await notebook.printed(finds), 'False');
+    await notebook.printed("os.environ['CUDA_VISIBLE_DEVICES'] = '0'");
+    assert.is(await notebook.printed(finds), 'True');
+  }
+});
+
 test.run();

@@ -1,5 +1,5 @@
 // time-limit: 1200 s
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -10,6 +10,7 @@ import { seedCount, seedsWith } from '../../seeds.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import {
+  endingStepsOf,
   FIRST_CELL,
   PROBES,
   repairCode,
@@ -26,9 +27,9 @@ import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 /**
  * Runs a random notebook on a plain ipykernel and on one server, while its modules, packages and
- * files change. Only the second kernel hibernates and crashes. In the second test it has
- * three replicas. In the third, its server has
- * little memory, a small disk, and a neighbour that fills either.
+ * files change. Only the second kernel hibernates and crashes. In the second test it has three
+ * replicas, and in the third its process ends in every way. In the last, its server has little
+ * memory, a small disk, and a neighbour that fills either.
  */
 
 const PROBE_CELL = `import json as _json
@@ -37,18 +38,88 @@ def _shown(text):
     except Exception as error: return type(error).__name__
 print(_json.dumps([_shown(text) for text in ${JSON.stringify(PROBES.map(({ code }) => code))}]))`;
 
+const NOTEBOOK = JSON.stringify({
+  nbformat: 4,
+  nbformat_minor: 5,
+  metadata: {},
+  cells: [{ cell_type: 'raw', source: 'x', metadata: {} }],
+});
+
 class Pair {
   readonly notes: string[] = [];
   /** Whether a cell has changed `nets.best` after the warning that such changes are not kept. */
   #ignoredWarning = false;
   readonly #system: System;
-  readonly #id: string;
-  readonly #clients: readonly [ours: NotebookClient, plain: NotebookClient];
+  #name: string;
+  #id = '';
+  readonly #clients: [ours: NotebookClient, plain: NotebookClient];
 
-  constructor(system: System, id: string, clients: readonly [NotebookClient, NotebookClient]) {
+  private constructor(system: System, name: string, plain: NotebookClient) {
     this.#system = system;
+    this.#name = name;
+    this.#clients = [plain, plain];
+  }
+
+  static async open(system: System, workspace: string, name: string, plain: NotebookClient) {
+    const pair = new Pair(system, name, plain);
+    writeFileSync(join(workspace, name), NOTEBOOK);
+    await pair.#open();
+    return pair;
+  }
+
+  async #open(): Promise<void> {
+    const env = { KERNEL_GPUS: '0', JPY_SESSION_NAME: this.#name };
+    const { id, client } = await this.#system.notebook(env);
     this.#id = id;
-    this.#clients = clients;
+    this.#clients[0] = client;
+  }
+
+  get id(): string {
+    return this.#id;
+  }
+
+  async enter(folders: readonly string[]): Promise<void> {
+    for (const [at, client] of this.#clients.entries())
+      await client.run(`import os; os.chdir(${JSON.stringify(folders[at])})`);
+  }
+
+  async pid(): Promise<number> {
+    return Number(/^pid (\d+)$/m.exec((await this.#ours('print("pid", os.getpid())')).text)![1]);
+  }
+
+  async reopen(): Promise<void> {
+    this.#clients[0].close();
+    await this.#system.json(`/api/kernels/${this.#id}`, { method: 'DELETE' });
+    await this.#open();
+  }
+
+  async restartSite(): Promise<void> {
+    await this.#system.restart();
+    this.#clients[0] = await this.#system.untilAvailable('the kernel is back', () =>
+      this.#system.client(this.#id),
+    );
+  }
+
+  /** A pinned kernel refuses, and keeps its process. */
+  async move(): Promise<void> {
+    const request = { method: 'POST', body: '{}' };
+    const answer = await this.#system.fetch(`/nbos/kernels/${this.#id}/migrate`, request);
+    assert.ok(answer.ok || answer.status === 409, await answer.text());
+  }
+
+  /** Goes on in the fork. It needs `--force`, because both kernels have files open for writing. */
+  async fork(): Promise<void> {
+    const name = `fork-${this.#name}`;
+    const made = await this.#system.nbos(['fork', this.#name, '--to', name, '--force']);
+    assert.is(made.status, 0, made.stderr);
+    await this.close();
+    this.#name = name;
+    await this.#open();
+  }
+
+  async close(): Promise<void> {
+    this.#clients[0].close();
+    await this.#system.fetch(`/api/kernels/${this.#id}?final=true`, { method: 'DELETE' });
   }
 
   async #ours(code: string) {
@@ -108,9 +179,7 @@ class Pair {
 
   async crash(): Promise<void> {
     const system = this.#system;
-    const pid = Number(
-      /^pid (\d+)$/m.exec((await this.#ours('print("pid", os.getpid())')).text)![1],
-    );
+    const pid = await this.pid();
     // A crash loses what has found no room, as the status says.
     if ((await this.saved(['lagging'])) === 'not-saved') return;
     const { executor } = await system.kernel(this.#id);
@@ -138,10 +207,15 @@ async function perform(
   step: Step,
   neighbour?: Neighbour,
 ): Promise<void> {
+  const pid = 'mustEnd' in step ? await pair.pid() : undefined;
   if (step.is === 'cell') await pair.cell(step.code);
   else if (step.is === 'change') for (const folder of folders) step.make(folder);
   else if (step.is === 'hibernate') await pair.hibernate(false);
   else if (step.is === 'crash') await pair.crash();
+  else if (step.is === 'reopen') await pair.reopen();
+  else if (step.is === 'restart the site') await pair.restartSite();
+  else if (step.is === 'move') await pair.move();
+  else if (step.is === 'fork') await pair.fork();
   else if (step.is === 'fill disk') neighbour!.fillDisk();
   else if (step.is === 'fill memory') await neighbour!.fillMemory();
   else if (step.is === 'make room') await neighbour!.leave();
@@ -149,6 +223,7 @@ async function perform(
     const hasFitted = await pair.checkpoint(neighbour!.disk, step.mb);
     if (!neighbour!.hasFilledDisk) assert.is(hasFitted, step.fits, `whether ${step.mb} MB fit`);
   } else await pair.compare(false);
+  if (pid !== undefined) assert.is.not(await pair.pid(), pid, `${step.name} ends the process`);
   assert.equal(filesIn(folders[0]!), filesIn(folders[1]!), `the files after ${step.name}`);
 }
 
@@ -157,23 +232,24 @@ async function runSeed(
   server: StockServer,
   workspace: string,
   seed: number,
+  steps: readonly Step[],
   neighbour?: Neighbour,
 ) {
   const folders = ['ours', 'plain'].map((side) => join(workspace, `${side}-${seed}`));
-  const { id, client } = await system.notebook();
   const plainId = await server.kernel();
   const plain = await NotebookClient.open(server.url, server.token, plainId);
-  const pair = new Pair(system, id, [client, plain]);
+  const pair = await Pair.open(system, workspace, `${seed}.ipynb`, plain);
   const done: string[] = [];
   try {
-    for (const [at, each] of [client, plain].entries()) {
-      mkdirSync(folders[at]!);
-      writeFiles(folders[at]!);
-      await each.run(`import os; os.chdir(${JSON.stringify(folders[at])})`);
+    for (const folder of folders) {
+      mkdirSync(folder);
+      writeFiles(folder);
     }
+    await pair.enter(folders);
     await pair.cell(FIRST_CELL);
-    assert.is((await system.kernel(id)).replicas.length, (await system.status()).hosts.length);
-    for (const step of neighbour ? tightDayOf(seed).steps : stepsOf(seed)) {
+    const replicas = (await system.status()).hosts.length < 3 ? 1 : 3;
+    assert.is((await system.kernel(pair.id)).replicas.length, replicas);
+    for (const step of steps) {
       done.push(step.name);
       await perform(pair, folders, step, neighbour);
     }
@@ -193,38 +269,51 @@ async function runSeed(
   } finally {
     plain.close();
     await server.remove(plainId);
-    await system.fetch(`/api/kernels/${id}?final=true`, { method: 'DELETE' });
+    await pair.close();
   }
 }
 
 ownCache();
-testWithPart(test, missingKernel, 'a notebook is as on a plain kernel, or is told', async () => {
-  const workspace = mkdtempSync(join(tmpdir(), 'nbos-like-plain-'));
-  const server = await StockServer.start('python3', workspace);
-  const system = await System.up(['--hosts', '1', '--workspace', workspace, ...LONG_HOST_TIMEOUT]);
-  try {
-    for (const seed of seedsWith(seedCount(8), [900_005, 1_100_003]))
-      await runSeed(system, server, workspace, seed);
-  } finally {
-    server.stop();
-    await system.stop();
-    rmSync(workspace, { recursive: true, force: true });
-  }
-});
+const SITES = [
+  {
+    what: 'a notebook is as on a plain kernel, or is told',
+    words: ['--hosts', '1'],
+    seeds: seedsWith(seedCount(8), [900_005, 1_100_003]),
+    stepsOf,
+  },
+  {
+    what: 'the same with three replicas that take turns',
+    words: ['--hosts', '3', '--move-every-cell'],
+    seeds: seedsWith(seedCount(4), []),
+    stepsOf: (seed: number) => endingStepsOf(seed).filter(isOfStandbys),
+  },
+  {
+    what: 'the same with library calls, however the process ends',
+    words: ['--hosts', '2'],
+    seeds: seedsWith(seedCount(4), []),
+    stepsOf: endingStepsOf,
+  },
+];
 
-testWithPart(test, missingKernel, 'the same with three replicas that take turns', async () => {
-  const workspace = mkdtempSync(join(tmpdir(), 'nbos-like-plain-'));
-  const server = await StockServer.start('python3', workspace);
-  const words = ['--hosts', '3', '--move-every-cell', '--workspace', workspace];
-  const system = await System.up([...words, ...LONG_HOST_TIMEOUT]);
-  try {
-    for (const seed of seedsWith(seedCount(4), [])) await runSeed(system, server, workspace, seed);
-  } finally {
-    server.stop();
-    await system.stop();
-    rmSync(workspace, { recursive: true, force: true });
-  }
-});
+/** Replicas that take turns change the process with every cell. */
+function isOfStandbys(step: Step): boolean {
+  return !('mustEnd' in step) && !['reopen', 'restart the site', 'move', 'fork'].includes(step.is);
+}
+
+for (const site of SITES)
+  testWithPart(test, missingKernel, site.what, async () => {
+    const workspace = mkdtempSync(join(tmpdir(), 'nbos-like-plain-'));
+    const server = await StockServer.start('python3', workspace);
+    const system = await System.up([...site.words, '--workspace', workspace, ...LONG_HOST_TIMEOUT]);
+    try {
+      for (const seed of site.seeds)
+        await runSeed(system, server, workspace, seed, site.stepsOf(seed));
+    } finally {
+      server.stop();
+      await system.stop();
+      rmSync(workspace, { recursive: true, force: true });
+    }
+  });
 
 /** What a plain kernel with the first cell takes, and the neighbour's interpreter. */
 const PLAIN_MB = 80;
@@ -239,12 +328,12 @@ testWithPart(
     const server = await StockServer.start('python3', workspace);
     try {
       for (const seed of seedsWith(seedCount(4), [WAKES_ON_FULL_DISK])) {
-        const { diskMb, memoryMb, valuesMb } = tightDayOf(seed);
+        const { diskMb, memoryMb, valuesMb, steps } = tightDayOf(seed);
         await onSmallMachine({ diskMb, words: ['--workspace', workspace] }, async (machine) => {
           // The service's own memory comes on top, as does the disk, which is a tmpfs.
           machine.memory.limit(machine.memory.usedMb() + diskMb + memoryMb);
           const neighbour = new Neighbour(machine, 0.9 * memoryMb - PLAIN_MB - valuesMb);
-          await runSeed(machine.system, server, workspace, seed, neighbour).finally(() =>
+          await runSeed(machine.system, server, workspace, seed, steps, neighbour).finally(() =>
             neighbour.leave(),
           );
         });

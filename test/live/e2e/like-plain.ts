@@ -12,11 +12,15 @@ import seedrandom from 'seedrandom';
 
 /** The random notebook of like-plain.real.test.ts, and what happens around it. */
 
+/** The ways in which a kernel's process ends. */
+const ENDINGS = ['hibernate', 'crash', 'reopen', 'restart the site', 'move', 'fork'] as const;
+
 export type Step = { readonly name: string } & (
   | { readonly is: 'cell'; readonly code: string }
   | { readonly is: 'checkpoint'; readonly mb: number; readonly fits: boolean }
   | { readonly is: 'change'; make(folder: string): void }
-  | { readonly is: 'hibernate' | 'crash' | 'compare' | 'fill disk' | 'fill memory' | 'make room' }
+  | { readonly is: (typeof ENDINGS)[number]; readonly mustEnd?: boolean }
+  | { readonly is: 'compare' | 'fill disk' | 'fill memory' | 'make room' }
 );
 
 interface Probe {
@@ -44,11 +48,43 @@ def record(value):
     SEEN.append(value)
     with open('results.txt', 'a') as file: print(value, file=file)
 `;
+/** A library whose calls have the names of settings, but change their arguments or write files. */
+const GRAPHS = `class Graph:
+    def __init__(self): self.nodes = {}
+def set_attributes(graph, value): graph.nodes = dict.fromkeys(graph.nodes, value)
+def register_node(graph, node): graph.nodes[node] = len(graph.nodes)
+def use_defaults(options): options.update(rate=0)
+def configure(path): open(path, 'w').close()
+def enable_log(path, line):
+    with open(path, 'a') as file: print(line, file=file)
+_hidden = [0]
+def set_depth(depth): _hidden[0] = depth
+def depth(): return _hidden[0]
+`;
+const STORE = `import graphs, io, logging, queue, socket, sqlite3, threading
+graph, jobs, text = graphs.Graph(), queue.Queue(), io.StringIO()
+log, lock, client = logging.getLogger('store'), threading.Lock(), graphs.Graph()
+client.link = socket.socket()
+db = sqlite3.connect(':memory:', isolation_level=None)
+db.execute('create table rows (value)')
+def make_counter(total=0):
+    def add(n=0):
+        nonlocal total
+        total += n
+        return total
+    return add
+add = make_counter()
+def recent(*items, seen=[]):
+    seen += items
+    return seen
+`;
 
 export const FIRST_CELL = `import logging, numpy, sys
 table, rows = numpy.zeros(1), []
 sys.path.append(os.path.abspath('site-packages'))
-import fitter, nets
+sys.path.append(os.path.abspath('lib/site-packages'))
+import calendar, fitter, graphs, nets, store
+graph, options = graphs.Graph(), {}
 net, mode, model, numbers, tracker = nets.Net(), nets.Mode.EXACT, fitter.Model(), [], None
 results = {'best': net}
 model.fit()
@@ -62,6 +98,11 @@ const FITTER_MISSING = /`model`.* could not be loaded/;
 
 export const PROBES: readonly Probe[] = [
   { code: 'numbers' },
+  { code: 'graph.nodes, options, calendar.firstweekday(), os.getenv("CUDA_HOME")' },
+  { code: 'store.graph.nodes, store.jobs.queue, store.text.getvalue()' },
+  { code: 'store.add(), store.recent(), store.db.execute("select * from rows").fetchall()' },
+  { code: 'graphs.depth()', cause: /not repeated: .*graphs\.set_depth/ },
+  { code: 'store.client.nodes', cause: /has made `store\.client` anew/ },
   { code: 'table.sum(), table.size, len(rows), rows[-1:]' },
   ...[
     'net.weights',
@@ -113,6 +154,8 @@ export function repairCode(folder: string): void {
 export function writeFiles(folder: string): void {
   repairCode(folder);
   write(folder, 'tracking.py', TRACKING);
+  write(folder, 'lib/site-packages/graphs.py', GRAPHS);
+  write(folder, 'store.py', STORE);
   write(folder, 'tokens.bin', 'a'.repeat(40));
   write(folder, 'lines.txt', 'line\n'.repeat(STEPS));
   mkdirSync(join(folder, 'runs'));
@@ -129,6 +172,27 @@ function cellsWith(n: number): string[] {
     'lines.readline()',
     `logging.warning('epoch ${n}')`,
     `if tracker is None: import tracking as tracker\ntracker.record(${n})`,
+  ];
+}
+
+/** Library calls, later work on what they have changed, and the objects of a module. */
+function callsWith(n: number): string[] {
+  return [
+    `graphs.set_attributes(graph, ${n})`,
+    `graphs.register_node(graph, ${n})`,
+    `graphs.register_node(store.graph, ${n})`,
+    'graphs.use_defaults(options)',
+    "graphs.configure('progress.csv')",
+    `graphs.enable_log('progress.csv', ${n})`,
+    `graphs.set_depth(${n})`,
+    `graph.nodes[${n}] = options['rate'] = -${n}`,
+    `with open('progress.csv', 'a') as _log: print(${n}, file=_log)`,
+    `calendar.setfirstweekday(${n % 7})`,
+    `os.environ['CUDA_HOME'] = '/opt/cuda-${n}'`,
+    `store.jobs.put(${n}); store.text.write('${n}')`,
+    `store.db.execute('insert into rows values (${n})')`,
+    `store.add(${n}); store.recent(${n})`,
+    `store.client.nodes[${n}] = 1`,
   ];
 }
 
@@ -166,6 +230,34 @@ export function stepsOf(seed: number): Step[] {
     const [name, make] = pick(Object.entries(changesWith(n)));
     return { is, name, make };
   });
+}
+
+/** Ends the process once in every way, and then at random among the steps of `stepsOf`. */
+export function endingStepsOf(seed: number): Step[] {
+  const random = seedrandom.alea(`endings ${seed}`);
+  const shuffled = <T>(items: readonly T[]): T[] =>
+    items
+      .map((item) => ({ item, place: random() }))
+      .sort((a, b) => a.place - b.place)
+      .map(({ item }) => item);
+  const calls = (count: number): Step => {
+    const code = shuffled(callsWith(1 + Math.floor(random() * 99)))
+      .slice(0, count)
+      .join('\n');
+    return { is: 'cell', code, name: code };
+  };
+  const compare: Step = { is: 'compare', name: 'compare' };
+  const first = shuffled(ENDINGS).flatMap((is): Step[] => [
+    calls(5),
+    calls(5),
+    { is, name: is, mustEnd: true },
+    compare,
+  ]);
+  const later = stepsOf(seed).flatMap((step): Step[] => {
+    const is = step.is === 'hibernate' ? shuffled(ENDINGS)[0]! : undefined;
+    return is ? [calls(3), { is, name: is }] : [step];
+  });
+  return [...first, ...later];
 }
 
 /** A small machine, and the steps of `stepsOf` mixed with large values and a neighbour's actions. */

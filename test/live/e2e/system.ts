@@ -36,6 +36,7 @@ export class System {
   output = '';
   /** what `start` and `spawn` run: another version in tests of upgrades */
   program = PROGRAM;
+  #upWords: readonly string[] = [];
   private readonly children: ChildProcess[] = [];
   private readonly clients: NotebookClient[] = [];
 
@@ -45,7 +46,8 @@ export class System {
 
   static async up(args: readonly string[] = [], data?: string): Promise<System> {
     const system = new System(data ?? mkdtempSync(join(tmpdir(), 'nbos-test-')));
-    await system.start(['up', '--port', '0', '--enable-faults', ...args]);
+    system.#upWords = ['up', '--port', '0', '--enable-faults', ...args];
+    await system.start(system.#upWords);
     return system;
   }
 
@@ -189,12 +191,20 @@ export class System {
   }
 
   /** Ends it and starts it again as `up`, without these folders of its data. */
-  async again(folders: readonly string[]): Promise<void> {
+  async again(
+    folders: readonly string[],
+    words: readonly string[] = ['up', '--port', '0', '--enable-faults', '--split'],
+  ): Promise<void> {
     for (const client of this.clients) client.close(true);
     for (const child of this.children) if (child.exitCode === null) child.kill('SIGTERM');
     await Promise.all(this.children.map((child) => ended(child)));
     for (const folder of folders) rmSync(join(this.data, folder), { recursive: true });
-    await this.start(['up', '--port', '0', '--enable-faults', '--split']);
+    await this.start(words);
+  }
+
+  /** Stops it in the orderly way, and starts it again as `up` did. */
+  restart(): Promise<void> {
+    return this.again([], this.#upWords);
   }
 
   /** Ends everything; the pids of kernels and hosts that were still there after it. */

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import functools
-
 from ..library_tables import LIBRARIES, Table
 from ..naming import loaded
 from ..support import PLACES
@@ -19,8 +17,9 @@ class Entries:
     def learn(self) -> None:
         if self.table is not None:
             return
-        entries = functools.reduce(
-            lambda owner, name: getattr(owner, name, None), self.address[1:], loaded(self.address[0]))
+        entries = loaded(self.address[0])
+        for name in self.address[1:]:
+            entries = getattr(entries, name, None)
         if isinstance(entries, dict):
             self.table = Table(self.address, entries, False)
             LIBRARIES.registries[self.table] = len(entries)
@@ -28,8 +27,8 @@ class Entries:
     def take(self) -> dict:
         if self.table is None:
             return {}
-        before = self.table.at_import
-        return {key: each for key, each in self.table.entries.items() if before.get(key) is not each}
+        return {key: each for key, each in self.table.entries.items()
+                if self.table.at_import.get(key) is not each}
 
     def give(self, value: dict) -> None:
         if self.table is not None:

@@ -25,6 +25,7 @@ from .known_calls import (
     ON_OBJECTS, has_constant_arguments, imported_by, is_listed, is_repeatable, needs_no_note,
     only_looks, path_of,
 )
+from .links import follow_links, may_have_links
 from .module_variables import IMPORTED, is_saved_with_module
 from .portable import IMPORT, MOST_CHARACTERS, library_of, portable, portable_tree
 from .repeated_imports import not_imported
@@ -100,7 +101,7 @@ def note_set_up(code: str, failed: bool) -> None:
     for source, its_globals in sources:
         if tree := tree_worth_reading(source):
             search(tree, with_locals(tree, its_globals), {})
-    if not WORTH.search(code):
+    if not WORTH.search(code) and not may_have_links(code):
         return
     code, magics = CELL_MAGICS.subn('', code)
     try:
@@ -112,6 +113,7 @@ def note_set_up(code: str, failed: bool) -> None:
     until = line_of(error, bool(magics)) if failed or magics and error else sys.maxsize
     tree.body = [each for each in tree.body if each.lineno <= until]
     search(tree, names, certain_calls(tree.body, until))
+    Unrepeated.names.update(dict.fromkeys(follow_links(tree), False))
     for node in ast.walk(tree):
         if is_call_of('setattr', node):
             # The call may stand in code that has not run, so its owner need not exist.

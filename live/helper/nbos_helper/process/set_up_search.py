@@ -49,9 +49,12 @@ WORTH = re.compile(
     r'^\s*[%@]|\.\w+(?:\[[^]\n]*\])?\s*[-+*/|&]?=(?!=)'
     r'|(?:set|use|regist|able|install|reload|switch|activate|patch|config|option|extension|monkey'
     r'|init_|notebook|pandas|apply|append|extend|insert|add|update|remove|clear|pop'
-    r'|discard|pickle|capture|magic|delattr|vars)\w*\(|^\s*del ',
+    r'|discard|pickle|capture|magic|delattr|vars|sql|execute)\w*\(|^\s*del ',
     re.MULTILINE,
 )
+# What no other connection can read back from the default connection of DuckDB.
+SETS_UP_IN_SQL = re.compile(
+    r'(^|;)\s*(set|create\s+(or\s+replace\s+)?(temp\w*|macro|function))\s', re.IGNORECASE)
 CALLED_NAME = re.compile(r'(?<![\w.])([\w.]+)\(')
 RUN_SCRIPT = re.compile(r'^\s*%run\s.*?(\S+\.py)\b', re.MULTILINE)
 MAX_FUNCTIONS = 50
@@ -146,6 +149,8 @@ def sets_up(call: ast.Call, names: Mapping) -> bool:
         return True
     if name == 'run_line_magic':
         return getattr(call.args[0], 'value', '') in MAGICS
+    if path in ('duckdb.sql', 'duckdb.execute') and call.args:
+        return bool(SETS_UP_IN_SQL.search(str(getattr(call.args[0], 'value', ''))))
     if name not in CHANGES and not SETS_UP.match(name) or not isinstance(function, ast.Attribute):
         return False
     # The name of a user's function says nothing about its effects, so its source is searched.

@@ -1,0 +1,98 @@
+"""Variables whose values move, but lose what tied them to their process.
+
+After `from lib import TABLE`, a new process has a copy that the library does not see. And a reading
+of `time.perf_counter()` means nothing after a reboot, or on another host.
+"""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import re
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from ..kernel import HELPER
+from ..naming import is_users_module, module_names
+from ..problems import Problems
+from ..support import adapter
+from .set_up_search import CHANGES
+
+CLOCK = re.compile(r'\b(perf_counter|monotonic|default_timer)(_ns)?\(')
+COPY = '`%s` has been a copy since the kernel got a new process, so %s does not see this change'
+OTHER_CLOCK = '`%s` was read from the clock of another host, or before a reboot'
+MAX_LINKS = 200
+
+
+def boot_id() -> str:
+    with contextlib.suppress(OSError), open('/proc/sys/kernel/random/boot_id') as file:
+        return file.read()
+    return ''
+
+
+@adapter('links')
+class Links:
+    """Variable → (module, name) of a library's container, or ('', boot id) of a clock's reading."""
+
+    of: dict[str, tuple[str, str]] = {}
+
+    @staticmethod
+    def take() -> dict[str, tuple[str, str]]:
+        return dict(list(Links.of.items())[-MAX_LINKS:])
+
+    @staticmethod
+    def give(value: dict[str, tuple[str, str]]) -> None:
+        Links.of = dict(value)
+
+
+def may_have_links(code: str) -> bool:
+    return 'from ' in code or bool(CLOCK.search(code)) or any(name in code for name in Links.of)
+
+
+def follow_links(tree: ast.Module) -> Iterator[str]:
+    """Reads a cell that has run. Yields its changes to containers that libraries hold."""
+    for statement in tree.body:
+        nodes = list(ast.walk(statement))
+        for node in () if isinstance(statement, ast.AugAssign) else nodes:
+            if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+                Links.of.pop(node.id, None)
+        for node in nodes:
+            yield from follow_use(node)
+        if isinstance(statement, ast.ImportFrom) and not is_users_module(statement.module):
+            table = module_names(sys.modules.get(statement.module or ''))
+            Links.of.update((each.asname or each.name, (statement.module or '', each.name))
+                            for each in statement.names
+                            if type(table.get(each.name)) in (dict, list, set))
+        elif isinstance(statement, ast.Assign) and is_clock_reading(statement.value):
+            Links.of.update((each.id, ('', boot_id())) for each in statement.targets
+                            if isinstance(each, ast.Name))
+
+
+def is_clock_reading(value: ast.expr) -> bool:
+    return isinstance(value, ast.Call) and bool(CLOCK.search(ast.unparse(value.func) + '('))
+
+
+def follow_use(node: Any) -> Iterator[str]:
+    if isinstance(node, ast.Name):
+        module, boot = Links.of.get(node.id, (None, ''))
+        if module == '' and boot != boot_id():
+            del Links.of[node.id]
+            Problems.others[OTHER_CLOCK % node.id] = 'its difference from a new reading is wrong'
+        return
+    if isinstance(node, ast.AugAssign):
+        owner, method = node.target, 'update'
+    elif isinstance(node, ast.Subscript) and not isinstance(node.ctx, ast.Load):
+        owner, method = node.value, '__setitem__'
+    elif isinstance(node, ast.Attribute) and node.attr in CHANGES:
+        owner, method = node.value, node.attr
+    else:
+        return
+    name = getattr(owner, 'id', '')
+    module, key = Links.of.get(name, ('', ''))
+    if not module:
+        return
+    if module_names(sys.modules.get(module)).get(key) is HELPER.shell.user_ns.get(name):
+        yield f'{name}.{method}'
+    else:
+        Problems.others.setdefault(COPY % (name, module), f'import {key} again first')
