@@ -133,8 +133,7 @@ const MAY_DISCARD = {
   'the value is then saved in a slower way, or reported':
     'card_of copies_on_write data_of_member find_witness joins load_or_break look made_again ' +
     'part_of_package shape_of handle_park',
-  'the object has no such part':
-    'ask_psutil attributes_of checked_source module_names namespace_of sets_up take',
+  'the object has no such part': 'ask_psutil attributes_of module_names namespace_of take',
   'a value that needs the module reports it': 'give import_named import_now',
   'no value depends on it':
     'do_execute cached_bytes empty_caches find_fields flush_output make_array_view no_output trace_of versions_of',

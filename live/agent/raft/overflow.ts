@@ -22,7 +22,7 @@ interface StoredBatch {
  * Releasing that space to LevelDB would not do: the program that fills the disk takes it first.
  *
  * The file begins with a random seed. Each record is a hash, a length and a batch as JSON. The hash
- * covers the hash or seed before it, so random bytes and the records of an earlier seed end the list.
+ * covers the hash or seed before it, so random bytes and records of an earlier seed end the list.
  */
 export class Overflow {
   /** The operations that are in the file, and not yet in LevelDB. */

@@ -13,6 +13,7 @@ import linecache
 import re
 import sys
 import textwrap
+import tokenize
 import types
 from collections import ChainMap
 from collections.abc import Iterator, Mapping
@@ -92,7 +93,7 @@ def look_up(path: str, names: Mapping) -> Any:
 
 @functools.lru_cache(256)
 def source_of(code: types.CodeType) -> str:
-    with contextlib.suppress(Exception):
+    with contextlib.suppress(SyntaxError, tokenize.TokenError):
         lines = linecache.getlines(code.co_filename)[code.co_firstlineno - 1:]
         return textwrap.dedent(''.join(inspect.getblock(lines)))
     return ''
@@ -171,8 +172,11 @@ def changes_settings(node: Any, names: Mapping) -> bool:
 
 def is_unsaved_object(expression: ast.expr) -> bool:
     """`numpy.add` changes no object, and `sys.path` travels with its adapter."""
-    with contextlib.suppress(Exception):
-        owner = eval(ast.unparse(expression), {}) if only_looks(expression) else sys
+    if not only_looks(expression):
+        return True
+    # The call may stand in code that has not run, so its owner need not exist.
+    with contextlib.suppress(AttributeError, LookupError, NameError):
+        owner = eval(ast.unparse(expression), HELPER.shell.user_ns)
         return owner is not sys.path and not isinstance(owner, (types.ModuleType, type))
     return False
 
