@@ -33,6 +33,7 @@ import { Replicas } from './replica/replicas.ts';
 import { Restarts } from './replica/restarts.ts';
 import { Saver } from './saving/saver.ts';
 import { Ticker } from './ticker.ts';
+import { HostTrials } from './trial/trials.ts';
 import { DiskRoom } from './undo/disk-room.ts';
 import { Vitals } from './vitals.ts';
 
@@ -154,8 +155,13 @@ class RunningAgent implements Agent {
     if (options.asksGrants) this.#grants = new AskedGrants(notify);
     const processes = new Processes(runtimes, root, orphanMs, notify, log, this.#grants);
     this.#processes = processes;
-    const guard = new DeviceGuard(options.capacity.gpus, options.gpuAccess, log, this.#limits, () =>
-      this.#heartbeat(),
+    const guard = new DeviceGuard(
+      options.capacity.gpus,
+      options.gpuAccess,
+      log,
+      this.#limits,
+      () => this.#heartbeat(),
+      this.#trials(processes, blobs),
     );
     this.#guard = guard;
     this.#gpuHealth = new GpuHealth(guard, options.gpuAccess, this.#limits, log);
@@ -204,6 +210,20 @@ class RunningAgent implements Agent {
     this.#heartbeats = new Periodic(this.#limits.hostBeatMs, () => this.#heartbeat());
   }
 
+  #trials(processes: Processes, blobs: PeerBlobs): HostTrials | undefined {
+    const { gpuAccess: access, folder, log } = this.#options;
+    if (access?.models === undefined) return undefined;
+    return new HostTrials({
+      access,
+      models: access.models,
+      folder,
+      log,
+      makeRuntime: (meta, events) =>
+        processes.makeOwn({ meta, events, blobs: blobs.directory(meta.kernel) }),
+      removeFiles: (kernel) => blobs.remove(kernel),
+    });
+  }
+
   get peer(): string {
     const { advertise, advertisePort } = this.#options.reach ?? LOOPBACK;
     const port = advertisePort || portOf(this.#peers?.endpoint ?? '');
@@ -226,7 +246,7 @@ class RunningAgent implements Agent {
     if (!this.#closed) await this.#replicas?.saveLast();
     if (this.#closed) return;
     this.#stopClocks();
-    await Promise.all([this.#replicas?.close(), this.#processes?.close()]);
+    await Promise.all([this.#replicas?.close(), this.#processes?.close(), this.#guard?.close()]);
     await this.#options.runtimes.close?.();
     await this.#saver?.close();
     this.#cutLinks();

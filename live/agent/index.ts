@@ -25,7 +25,9 @@ export {
   leftOutText,
   NVIDIA_PLACES,
   type NvidiaPlaces,
+  nvidiaDriver,
   nvidiaUsers,
+  parkingDriver,
 } from './gpu/nvidia.ts';
 export { nvidiaPrograms } from './gpu/nvidia-health.ts';
 export { failedTrial, recordTrial, withoutFailed } from './gpu/switched-off.ts';
@@ -49,3 +51,4 @@ export { roomLibrary } from './kernel/room/library.ts';
 export type { CellResult, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 export { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from './limits.ts';
 export { replicaOpener } from './replica/open.ts';
+export { forgetVerdicts, hasFailed, NEVER_ENDED, verdictsOfSite } from './trial/verdicts.ts';

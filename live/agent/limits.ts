@@ -31,7 +31,10 @@ const HOST = {
   gpuFreeMs: [10_000, 'how long a lease waits for the memory of an ended or parked process'],
   gpuLookMs: [3_000, 'interval of checks for GPU use without a lease'],
   parkingFailures: [3, 'kernels in a row whose checkpoint fails before a host stops parking'],
-  parkingOffMs: [3_600_000, 'how long a host stops parking after such failures'],
+  parkingOffMs: [
+    3_600_000,
+    'how long a host stops parking after such failures, or after a failed trial',
+  ],
   blobCopyMs: [15_000, 'timeout of copying a blob to a majority, plus 1 s per 10 MB'],
   blobFetchMs: [15_000, 'timeout of fetching a blob, plus 1 s per 10 MB'],
   blobStallMs: [5_000, 'time after which a stalled blob transfer is retried'],

@@ -126,6 +126,19 @@ export class Processes {
     return this.#runtimes.make(whole, taken);
   }
 
+  /** Creates the runtime of a kernel that is the agent's own, and so gets no secrets. */
+  makeOwn(options: Pick<RuntimeOptions, 'meta' | 'events' | 'blobs'>): KernelRuntime {
+    const { userId: user, spec } = options.meta;
+    const grants = this.#grants;
+    return this.#runtimes.make({
+      ...options,
+      grant: grants && ((stop) => grants.of({ user, spec }, stop)),
+      niced: false,
+      directory: this.#folder(),
+      orphanMs: this.#orphanMs,
+    });
+  }
+
   /** Starts a prewarmed process, and reports `pooled-ready` or `pooled-failed`. */
   async start(pooled: string, spec: string, argv: readonly string[]): Promise<void> {
     if (this.#pooled.has(pooled) || this.#starting.has(pooled)) return;

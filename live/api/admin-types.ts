@@ -1,6 +1,6 @@
 import type { KeptGpus } from '../../core/gpus/kept.ts';
 import type { PinKind } from '../log/pins.ts';
-import type { GpuMemoryUse } from '../wire/gpu-memory.ts';
+import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
 import type { ProcessState } from '../wire/messages.ts';
 import type { FullDisk } from './disks.ts';
 import type { QuotaKind } from './quotas.ts';
@@ -53,6 +53,10 @@ export interface HostStatus {
   gpuModels?: readonly string[];
   /** how the memory of each real GPU is used; omitted while the driver does not answer */
   gpuMemory?: readonly GpuMemoryUse[];
+  /** whether the host has proved that it can park processes; omitted without real GPUs */
+  parking?: ParkingStatus;
+  /** why failed GPU allocations cannot ask for room on this host; omitted if they can */
+  whyNoRoom?: string;
   gpusCommitted: number;
   /** with `gpuMemory`: whether a further cell could use each GPU, if its memory fits */
   gpuUse?: ('free' | 'shared' | 'taken' | 'excluded')[];

@@ -1,4 +1,13 @@
-import { askNvidia, failedTrial, NVIDIA_PLACES } from '../agent/index.ts';
+import {
+  failedTrial,
+  hasFailed,
+  NEVER_ENDED,
+  NVIDIA_PLACES,
+  nvidiaDriver,
+  parkingDriver,
+  roomLibrary,
+  verdictsOfSite,
+} from '../agent/index.ts';
 import { ok, type Told, warning } from './finding.ts';
 
 /** What a host can do with its real GPUs. The doctor and the start-up text both report this. */
@@ -9,36 +18,49 @@ const WITHOUT_PARKING =
 
 /** The major version of NVIDIA's driver; NaN if it is unknown. */
 export async function driverVersion(nvidia = NVIDIA_PLACES): Promise<number> {
-  const answer = await askNvidia(nvidia, '--query-gpu=driver_version').catch(() => undefined);
-  return Number.parseInt(answer ?? '', 10);
-}
-
-/** The first driver that can park a process. */
-export function parkingDriver(arch = process.arch): number {
-  return arch === 'arm64' ? 595 : 575;
+  return Number.parseInt(await nvidiaDriver(nvidia).catch(() => ''), 10);
 }
 
 /** Whether the host parks processes. `data` is its agent's data directory. */
 export async function parkingTold(
   data: string,
-  { isWanted = true, nvidia = NVIDIA_PLACES, arch = process.arch } = {},
+  { isWanted = true, hasContainers = false, nvidia = NVIDIA_PLACES, arch = process.arch } = {},
 ): Promise<Told> {
   const off = (why: string, todo: string): Told =>
     warning(`${PARKING} is off: ${why}`, `${WITHOUT_PARKING} ${todo}`);
-  const [driver, needed] = [await driverVersion(nvidia), parkingDriver(arch)];
+  const version = await nvidiaDriver(nvidia).catch(() => '');
+  const driver = Number.parseInt(version, 10);
+  const needed = parkingDriver(arch);
   if (driver < needed)
     return off(
       `it needs driver ${needed}, and this is ${driver}`,
       `To turn it on, upgrade the driver and reboot. On Ubuntu: sudo ubuntu-drivers install nvidia:${Math.max(needed, 580)}`,
     );
   if (!isWanted) return off('the option parking is false', 'To turn it on: --set parking=true');
+  const again = `To try again: nbos doctor --gpu --data ${data}, then restart the agent.`;
   const failure = await failedTrial(data, 'parking');
-  const trial = `nbos doctor --gpu --data ${data}`;
-  if (failure !== undefined)
-    return off(`its trial failed (${failure})`, `To try again: ${trial}, then restart the agent.`);
-  if (Number.isNaN(driver))
-    return warning(`${PARKING} may not work: the driver's version is unknown`, `Try it: ${trial}`);
-  return ok(`driver ${driver} is new enough for parking`);
+  if (failure !== undefined) return off(`its trial failed (${failure})`, again);
+  if (Number.isNaN(driver)) return off("the driver's version is unknown", 'Check nvidia-smi.');
+  const kernels = hasContainers ? 'containers' : 'processes';
+  const verdicts = (await verdictsOfSite(data)).filter(
+    (each) => each.driver === version && each.kernels === kernels,
+  );
+  const bad = verdicts.find(hasFailed);
+  if (bad !== undefined) return off(bad.reason ?? NEVER_ENDED, again);
+  return verdicts.length > 0 && verdicts.every(({ state }) => state === 'passed')
+    ? ok(`parking has passed its trial on this host, with driver ${version}`)
+    : ok(`driver ${driver} is new enough for parking, which the agent tries before it uses it`);
+}
+
+/** Whether a failed allocation can ask idle notebooks for room. */
+export async function roomTold(): Promise<Told> {
+  const library = await roomLibrary();
+  if (!('failure' in library)) return ok('failed GPU allocations can ask for room');
+  return warning(
+    `asking for room is off: ${library.failure}`,
+    'A cell can run out of GPU memory that idle notebooks hold, and must then be run again. ' +
+      'Install a C compiler (sudo apt install gcc libc6-dev), and restart the agent.',
+  );
 }
 
 /** Whether the host keeps kernels off each other's GPUs. `whyNot` is '' if it does. */

@@ -17,7 +17,14 @@ RUN pip install --no-deps --no-compile --target /lab jupyterlab==4.6.6 jupyterla
 FROM files AS files-and-lab
 COPY --from=lab /lab/share /opt/nbos/jupyterlab/share
 
+# The image has no compiler, so it brings the library with which failed GPU allocations ask for room.
+FROM files AS room
+RUN apt-get update -q && apt-get install -q -y --no-install-recommends gcc libc6-dev
+RUN cc -O2 -shared -fPIC -nostdlib -fno-stack-protector -U_FORTIFY_SOURCE \
+    -o /ask_for_room.so live/helper/ask_for_room.c
+
 FROM files-and-lab
+COPY --from=room /ask_for_room.so live/helper/
 # With bpftool an agent in a pod enforces leases of GPUs on cgroup v2.
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends bpftool \
  && rm -rf /var/lib/apt/lists/*

@@ -14,6 +14,14 @@ export interface GpuMemoryUse {
   readonly whyWhole?: string;
 }
 
+/**
+ * Whether a host parks processes. It does once its own trial of parking has passed.
+ * `waiting`: no GPU has had room for the trial yet.
+ */
+export type ParkingStatus =
+  | { readonly state: 'waiting' | 'trying' | 'on' }
+  | { readonly state: 'off'; readonly reason: string };
+
 /** What a heartbeat says about the memory of a host's real GPUs. */
 export interface GpuReport {
   readonly gpus: readonly GpuMemoryUse[];
@@ -23,6 +31,10 @@ export interface GpuReport {
   readonly contextMb?: number | undefined;
   /** host memory that parked processes may fill, unless the option `parkedMb` fixes it */
   readonly parkableMb?: number | undefined;
+  /** absent before 0.7.0 */
+  readonly parking?: ParkingStatus | undefined;
+  /** why failed allocations cannot ask for room on this host; absent if they can */
+  readonly whyNoRoom?: string | undefined;
 }
 
 /** The parts of a bar of GPU memory, in order. */

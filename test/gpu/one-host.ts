@@ -3,8 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { nvidiaGpus } from '../../live/agent/gpu/nvidia.ts';
-import { driverVersion, parkingDriver } from '../../live/doctor/features.ts';
+import { nvidiaGpus, parkingDriver } from '../../live/agent/gpu/nvidia.ts';
+import { driverVersion } from '../../live/doctor/features.ts';
+import type { ParkingStatus } from '../../live/wire/gpu-memory.ts';
 import { startEngines } from '../live/container/engines.ts';
 import { type NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
@@ -110,7 +111,17 @@ export class OneHost {
       await end();
       throw error;
     });
-    return new OneHost(system, end);
+    const host = new OneHost(system, end);
+    await host.untilTried();
+    return host;
+  }
+
+  /** Waits until each host's trial of parking has a result, and returns that of the first. */
+  untilTried(): Promise<ParkingStatus> {
+    return this.system.until('parking has been tried', async () => {
+      const all = (await this.system.status()).hosts.map(({ parking }) => parking);
+      return all.every((each) => each?.state === 'on' || each?.state === 'off') && all[0];
+    });
   }
 
   async notebook(gpus = 1): Promise<Notebook> {

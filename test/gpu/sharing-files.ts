@@ -13,6 +13,7 @@ export const SHARING_FILES = [
   'days',
   'without-parking',
   'room',
+  'trial',
 ].map((name) => `gpu/${name}.gpu`);
 
 export const OTHER_FILES = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: true })

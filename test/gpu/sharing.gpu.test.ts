@@ -240,14 +240,6 @@ onPretend(test, 'processes work on while nvidia-smi fails', async () => {
   await bob.printed('tiny.step()');
 });
 
-onPretend(test, 'a failed restore costs the process, but no saved variable', async () => {
-  const ann = await lab.notebook(100);
-  await ann.printed('kept = 7');
-  await (await lab.notebook()).printed('%%gpus 1\npass');
-  setMachine({ restore_failures: 100 });
-  assert.match(await ann.printed('tiny.step(); print(kept)'), /^7\n.*could not be restored/);
-});
-
 // A host remembers that its driver hides memory, so that case comes last.
 for (const [setting, why] of [
   ['exclusive', /exclusive compute mode/],

@@ -75,6 +75,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
   },
   'Hosts and store': {
     'live/agent/host-files.ts': ['`agent.json`', 'addresses of this host and its peers'],
+    'live/agent/trial/verdicts.ts': ['`parking-trials.json`', 'whether parking works on this host'],
     'cli/live/site/joined.ts': ['`joined/joined.json`', 'id, gateway and flags of an invited host'],
     'live/agent/links/following.ts': ['`gateway-state.json`', "a voter's copy of gateway state"],
     'core/raft/log/entry.ts': ['Raft entry', 'entries and snapshots in the LevelDB `log/`'],

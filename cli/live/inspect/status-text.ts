@@ -70,9 +70,26 @@ export function hostsText(hosts: readonly HostStatus[]): string {
   return textTable(['host', 'state', 'pid', 'GPUs in use', 'replicas', ...models, 'note'], rows);
 }
 
-function hostNote({ note, unguardedGpus, hasSimulatedGpus }: HostStatus): string {
-  const unguarded = unguardedGpus && `GPU leases are not enforced: ${unguardedGpus}`;
-  return [note, unguarded, hasSimulatedGpus && 'simulated GPUs'].filter(Boolean).join('; ');
+function hostNote(host: HostStatus): string {
+  const { note, unguardedGpus, hasSimulatedGpus, parking, whyNoRoom } = host;
+  return [
+    note,
+    parking && parkingText(parking),
+    whyNoRoom && `asking for room is off: ${whyNoRoom}`,
+    unguardedGpus && `GPU leases are not enforced: ${unguardedGpus}`,
+    hasSimulatedGpus && 'simulated GPUs',
+  ]
+    .filter(Boolean)
+    .join('; ');
+}
+
+function parkingText(parking: NonNullable<HostStatus['parking']>): string {
+  if ('reason' in parking) return `parking is off: ${parking.reason}`;
+  return {
+    waiting: 'parking is off until a GPU has room for its trial',
+    trying: 'parking is being tried',
+    on: 'parking works',
+  }[parking.state];
 }
 
 export function kernelsText(kernels: readonly KernelStatus[]): string {

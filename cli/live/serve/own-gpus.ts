@@ -1,7 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import { findGpus, leftOutText } from '../../../live/agent/index.ts';
 import type { HostStatus } from '../../../live/api/admin-types.ts';
-import { leasesTold, parkingTold } from '../../../live/doctor/features.ts';
+import { leasesTold, parkingTold, roomTold } from '../../../live/doctor/features.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
 import { describedDocker } from '../options/docker-options.ts';
 import { isEngineElsewhere } from '../options/gpu-options.ts';
@@ -47,7 +47,11 @@ export async function featuresOff(
   const real = hosts.find(({ gpus, hasSimulatedGpus }) => gpus > 0 && !hasSimulatedGpus);
   if (real === undefined) return [];
   return [
-    await parkingTold(data, { isWanted: limits['parking'] !== 0 }),
+    await parkingTold(data, {
+      isWanted: limits['parking'] !== 0,
+      hasContainers: docker !== undefined,
+    }),
+    ...(limits['askForRoom'] ? [await roomTold()] : []),
     leasesTold(real.unguardedGpus ?? '', docker !== undefined),
   ].flatMap(({ level, found, todo }) =>
     level === 'ok' ? [] : [`warning: ${found}.`, `  ${todo}`],

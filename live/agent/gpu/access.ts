@@ -34,6 +34,10 @@ export interface GpuAccess {
   readonly numbers: readonly number[];
   /** NVIDIA UUID of each device. */
   readonly uuids?: readonly string[];
+  /** The model of each GPU. Undefined unless they are NVIDIA's. */
+  readonly models?: readonly string[] | undefined;
+  /** The full version of NVIDIA's driver, such as 580.65.06. Rejects `gpu-unusable`. */
+  driverVersion?(): Promise<string>;
   /** Whether the GPU uses the host's memory, so that parking would free nothing. */
   readonly isUnified?: boolean;
   /** Whether kernels run in containers. */

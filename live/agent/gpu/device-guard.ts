@@ -1,4 +1,5 @@
 import { totalmem } from 'node:os';
+import { CONTEXT_ROOM_MB } from '../../../core/gpus/booking.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
 import type { HostMemory } from '../../wire/messages.ts';
@@ -15,6 +16,7 @@ import { SharedGpus } from './ledger/shared-gpus.ts';
 import { memoryLimitMb } from './memory-limit.ts';
 import { MemoryWatch } from './memory-watch.ts';
 import { shownDevices, uuidPairs } from './numbering.ts';
+import { ParkingProof, type ParkingTrials } from './parking-proof.ts';
 import { UseWatch } from './use-watch.ts';
 
 /** A restore never demands more than this part of a GPU merely because of an assumed context. */
@@ -37,10 +39,7 @@ export class DeviceGuard {
   readonly #sizes: MemoryWatch;
   readonly #uses: UseWatch;
   readonly #announce: () => void;
-  readonly #log: Logger;
-  /** Kernels whose checkpoint has failed since the last successful restore on this host. */
-  readonly #failedCheckpoints = new Set<string>();
-  #parkingOffUntil = 0;
+  readonly #parking: ParkingProof;
 
   constructor(
     count: number,
@@ -48,6 +47,7 @@ export class DeviceGuard {
     log: Logger,
     limits: Partial<AgentLimits> = {},
     announce = (): void => undefined,
+    trials?: ParkingTrials,
   ) {
     this.#announce = announce;
     this.#limits = { ...AGENT_LIMITS, ...limits };
@@ -82,7 +82,8 @@ export class DeviceGuard {
     this.#sizes = new MemoryWatch(parts);
     this.#uses = new UseWatch(parts, this.#sizes);
     this.#access = access;
-    this.#log = log;
+    const refresh = (): Promise<void> => this.#sizes.read().then(announce);
+    this.#parking = new ParkingProof({ ...parts, trials, refresh });
   }
 
   devicesOf(kernel: string): KernelDevices {
@@ -91,6 +92,7 @@ export class DeviceGuard {
     const permissions = this.#permissions;
     const sizes = this.#sizes;
     const uses = this.#uses;
+    const parking = this.#parking;
     const memoryMb = this.#access?.memoryMb ?? [];
     let waitsForCalm = false;
     const mustWait = (gpu: number | undefined, claim: MemoryClaim | undefined): boolean => {
@@ -139,8 +141,15 @@ export class DeviceGuard {
         shared.leaseOf(kernel)?.devices.some((gpu) => memoryMb[gpu]! < Math.max(...memoryMb)) ===
         true,
       partMb: (gpu, share) => this.#partMb(gpu, share),
-      makeRoom: (neededMb, signal) =>
-        makeRoom({ gpus, meter: this.#meter, read: () => sizes.read() }, kernel, neededMb, signal),
+      makeRoom: async (neededMb, signal) => {
+        const ids = [...gpus.leasedTo(kernel), ...gpus.occupiedBy(kernel)];
+        const isShort = neededMb > 0 || ids.some((id) => this.#meter.freeMb(id) < CONTEXT_ROOM_MB);
+        if (isShort && (await parking.giveWay(ids))) return true;
+        const parts = { gpus, meter: this.#meter, read: () => sizes.read() };
+        return makeRoom(parts, kernel, neededMb, signal);
+      },
+      whyNoRoom: () => parking.whyNoRoom,
+      isTryingParking: () => parking.status.state === 'trying',
       measureContext: (allocatorMb) => this.#meter.measureContext(kernel, allocatorMb),
       ranOutOfMemory: (hasLacked) => {
         shared.debts.ranOutOfMemory(kernel);
@@ -177,7 +186,7 @@ export class DeviceGuard {
         uses.leaseEnded(kernel, ids);
         permissions.close(kernel, ids);
       },
-      roomToSuspendMb: (cell) => (this.#parks ? gpus.roomToSuspendMb(kernel, cell) : undefined),
+      roomToSuspendMb: (cell) => (parking.isOn ? gpus.roomToSuspendMb(kernel, cell) : undefined),
       suspend: (cell, usedMb) => {
         const before = resident();
         // Nothing was parked, so the script that the last reading showed has ended.
@@ -196,7 +205,14 @@ export class DeviceGuard {
           ? undefined
           : gpus.reclaim(kernel, cell, claim),
       withdraw: () => gpus.requests.withdraw(kernel),
-      open: this.#access && ((pid, ids) => permissions.open(kernel, pid, ids)),
+      open:
+        this.#access &&
+        (async (pid, ids) => {
+          const isAlone = ids.some((id) => gpus.holders()[id] === kernel);
+          // A restore is destroyed by too little memory, so it does not begin beside a trial.
+          if (isAlone || gpus.keptBy(kernel)?.state === 'parked') await parking.clear(ids, isAlone);
+          await permissions.open(kernel, pid, ids);
+        }),
       withAccess: (pid, work, parked) => {
         const ids = parked ? (gpus.keptBy(kernel)?.cards ?? []) : resident();
         return ids.length === 0 ? work() : permissions.withAccess(kernel, pid, ids, work);
@@ -206,7 +222,7 @@ export class DeviceGuard {
         if (background !== undefined) shared.note(kernel, { background });
         gpus.describe(kernel, {
           ...facts,
-          ...(!this.#parks && { canPark: false }),
+          ...(!parking.isOn && { canPark: false }),
         });
       },
       measureMb: () => sizes.measure(kernel),
@@ -224,12 +240,12 @@ export class DeviceGuard {
         sizes.noteMove();
       },
       restored: (ids) => {
-        this.#failedCheckpoints.clear();
+        parking.restored();
         sizes.noteMove();
         uses.restored(kernel);
         gpus.restored(kernel, ids);
       },
-      checkpointFailed: () => this.#checkpointFailed(kernel),
+      checkpointFailed: (what) => parking.failed(kernel, what),
       vacate: () => {
         if (uses.isUnused(kernel)) vacated();
       },
@@ -254,9 +270,17 @@ export class DeviceGuard {
     };
   }
 
-  /** Returns the GPUs' memory for a heartbeat, and starts a reading when one is due. */
+  /** Returns the GPUs' memory for a heartbeat, and starts a reading or a trial that is due. */
   report(host: HostMemory | undefined): { gpuReport?: GpuReport } {
-    return this.#sizes.report(host);
+    this.#parking.poll();
+    const { gpuReport } = this.#sizes.report(host);
+    const { status: parking, whyNoRoom } = this.#parking;
+    return gpuReport === undefined ? {} : { gpuReport: { ...gpuReport, parking, whyNoRoom } };
+  }
+
+  /** Ends a trial of parking that is under way. */
+  close(): Promise<void> {
+    return this.#parking.close();
   }
 
   poll(): Promise<void> {
@@ -287,20 +311,5 @@ export class DeviceGuard {
       cards.length > ids.length ? cards : ids,
       (heldMb ?? assumedMb) / cards.length,
     );
-  }
-
-  get #parks(): boolean {
-    return this.#limits.parking === 1 && performance.now() >= this.#parkingOffUntil;
-  }
-
-  #checkpointFailed(kernel: string): void {
-    const { parkingFailures, parkingOffMs } = this.#limits;
-    if (this.#failedCheckpoints.add(kernel).size < parkingFailures) return;
-    this.#log.error(
-      { kernels: [...this.#failedCheckpoints], parkingOffMs },
-      'parking is switched off on this host after repeated failures; run `nbos doctor --gpu`',
-    );
-    this.#failedCheckpoints.clear();
-    this.#parkingOffUntil = performance.now() + parkingOffMs;
   }
 }

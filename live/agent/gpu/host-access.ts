@@ -26,6 +26,7 @@ import {
   linesOf,
   NVIDIA_PLACES,
   type NvidiaPlaces,
+  nvidiaDriver,
   nvidiaNumbers,
   nvidiaUsers,
   nvidiaWorkers,
@@ -191,6 +192,15 @@ export class HostGpuAccess implements GpuAccess {
 
   get uuids(): readonly string[] {
     return this.#inventory.gpus.map(({ uuid }) => uuid);
+  }
+
+  get models(): readonly string[] | undefined {
+    const { kind, gpus } = this.#inventory;
+    return kind === 'nvidia' ? gpus.map(({ name }) => name) : undefined;
+  }
+
+  driverVersion(): Promise<string> {
+    return nvidiaDriver(this.#nvidia);
   }
 
   usedMb(): Promise<readonly (number | undefined)[]> {

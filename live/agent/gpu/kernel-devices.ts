@@ -62,6 +62,8 @@ export interface KernelDevices {
    * retry, and false if nothing more can be done or `signal` is aborted.
    */
   makeRoom(neededMb: number, signal: AbortSignal): Promise<boolean>;
+  /** Why failed allocations cannot call `makeRoom` on this host, if they cannot. */
+  whyNoRoom(): string | undefined;
   measureContext(allocatorMb: number): void;
   /** `hasLacked` is true if the memory of neighbours could have helped. */
   ranOutOfMemory(hasLacked: boolean): void;
@@ -102,11 +104,10 @@ export interface KernelDevices {
   dropRequest(): void;
   parked(): void;
   restored(devices: readonly number[]): void;
-  /**
-   * Reports a failed CUDA checkpoint. After failures in `parkingFailures` kernels in a row, this
-   * host stops parking (moving GPU state to host memory) for `parkingOffMs`.
-   */
-  checkpointFailed(): void;
+  /** Reports a failed CUDA checkpoint, after which this host may stop parking. */
+  checkpointFailed(what: 'parked' | 'restored'): void;
+  /** Whether a trial is about to decide if this host parks processes. */
+  isTryingParking(): boolean;
   /**
    * Marks the kernel's GPUs as free if the last poll found none of its processes using them. For
    * kernels in which only child processes have used CUDA.

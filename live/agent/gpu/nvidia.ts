@@ -229,3 +229,19 @@ export function unusable({ program }: NvidiaPlaces, reason: string): NbosError {
     'After a driver update, reboot. Otherwise run `nvidia-smi` by hand, or leave its GPUs out with --gpus-per-host 0 (gpusPerHost in a site file).',
   );
 }
+
+/**
+ * The driver's full version, such as 580.65.06.
+ * @throws NbosError gpu-unusable
+ */
+export async function nvidiaDriver(places = NVIDIA_PLACES): Promise<string> {
+  const answer = (await askNvidia(places, '--query-gpu=driver_version')) ?? '';
+  const version = /^\d[\d.]*/m.exec(answer)?.[0];
+  if (version !== undefined) return version;
+  throw new NbosError('gpu-unusable', "nvidia-smi does not report the driver's version");
+}
+
+/** The first driver that can park a process. */
+export function parkingDriver(arch = process.arch): number {
+  return arch === 'arm64' ? 595 : 575;
+}

@@ -37,7 +37,7 @@ export function checkpointed(
     return;
   }
   effects.push({ kind: 'warn', message: `a process was not ${what}`, reason });
-  ledger.checkpointFailed();
+  ledger.checkpointFailed(what);
   if (answer !== 'failed') return;
   const occasion = what === 'parked' ? ' for a suspension' : ' after a suspension';
   const why = `it could not be ${what}${state.cell?.run ? occasion : ''}: ${reason}`;

@@ -82,7 +82,8 @@ function handleRequest(context: Context, cell: Cell): void {
     else answer(context, cell, { isResumed: true });
   } else if (phase.is === 'suspended') answer(context, cell, phase.answer);
   else if (cell.result !== undefined || cell.fence.paused) answer(context, cell, BUSY);
-  else if (context.ledger.isDriverFailing()) answer(context, cell, BUSY);
+  else if (context.ledger.isDriverFailing() || context.ledger.isTryingParking())
+    answer(context, cell, BUSY);
   else if (context.hasDevices) measure(context, cell);
   else suspend(context, cell, undefined);
 }

@@ -144,8 +144,12 @@ export class SharedRun {
       stuckMb > 0
         ? ` But ${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted, as when RAM is short; nbos status lists them as stuck.`
         : '';
+    const whyNoRoom = wasShared && devices.whyNoRoom();
+    const cause = whyNoRoom
+      ? ` Asking for room is off, because ${whyNoRoom}: tell your administrator.`
+      : '';
     this.#say(
-      `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on ${where}. ${advice}${caveat}`,
+      `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on ${where}. ${advice}${caveat}${cause}`,
     );
   }
 

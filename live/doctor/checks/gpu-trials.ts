@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { findGpus, NVIDIA_PLACES, recordTrial } from '../../agent/index.ts';
+import { findGpus, forgetVerdicts, NVIDIA_PLACES, recordTrial } from '../../agent/index.ts';
 import { driverVersion } from '../features.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import { recordCosts } from '../gpu/costs.ts';
@@ -54,6 +54,7 @@ export const GPU_TRIALS: Check = {
         notify?.(toldOf(step, record));
         const option = step.feature?.option;
         if (option) await recordTrial(data, { [option]: evidence.simulator[option] }, record.found);
+        if (option === 'parking' && record.result === 'passed') await forgetVerdicts(data);
       }
       if (signal.aborted)
         return [problem(`not finished: ${signal.reason}`, 'Try again when the machine is idle.')];

@@ -14,7 +14,7 @@ import {
   NVIDIA_PLACES,
 } from '../../agent/index.ts';
 import { type EngineInfo, infoOf } from '../engine-info.ts';
-import { leasesTold, parkingTold } from '../features.ts';
+import { leasesTold, parkingTold, roomTold } from '../features.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 
 const HOOK = 'nvidia-container-runtime-hook';
@@ -59,7 +59,7 @@ export const GPUS: Check = {
   },
 };
 
-/** Whether the host can park processes and enforce leases. */
+/** Whether the host can park processes, ask for room and enforce leases. */
 export const GPU_FEATURES: Check = {
   name: 'gpu features',
   after: ['engine', 'gpus'],
@@ -70,7 +70,11 @@ export const GPU_FEATURES: Check = {
     if (inventory.gpus.length === 0) return [];
     const contained = docker !== undefined;
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), { contained, nvidia });
-    const told = [await parkingTold(data, { nvidia }), leasesTold(access.reason, contained)];
+    const told = [
+      await parkingTold(data, { nvidia, hasContainers: contained }),
+      await roomTold(),
+      leasesTold(access.reason, contained),
+    ];
     if (!access.seesForeignProcesses)
       told.push(
         warning(

@@ -1,7 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import { type Gpu, nvidiaUsers, roomLibrary } from '../../agent/index.ts';
-import { parkingDriver } from '../features.ts';
+import { type Gpu, nvidiaUsers, parkingDriver, roomLibrary } from '../../agent/index.ts';
 import type { Notebook } from './notebook.ts';
 import type { Step, Trial } from './trial.ts';
 
@@ -53,6 +52,8 @@ const PARKING: Step = {
   feature: { option: 'parking', driver: parkingDriver() },
   cure: 'Agents with this --data now start with parking=false: idle kernels give way by restarting.',
   async run(trial) {
+    const parking = await trial.parking();
+    if ('reason' in parking) check(false, parking.reason);
     const [notebook, mb] = [await trial.notebook('driver'), sampleMb(trial)];
     await takeAllGpus(trial);
     const emptyCellMs = await takeAllGpus(trial);

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type Gpu, helperSource, type NvidiaPlaces } from '../../agent/index.ts';
 import type { AdminClient } from '../../client/admin-client.ts';
+import type { ParkingStatus } from '../../wire/gpu-memory.ts';
 import type { Evidence, Exchange, StepRecord } from './evidence.ts';
 import { Notebook } from './notebook.ts';
 
@@ -133,8 +134,21 @@ export class Trial {
     this.#system ??= this.#start(gpus, parkedMoves);
     const system = await this.#system;
     over.throwIfAborted();
-    if (isNew) await this.write('nbos_trial.py', await helperSource('gpu.trial'));
+    if (!isNew) return system;
+    await this.write('nbos_trial.py', await helperSource('gpu.trial'));
+    // The host's own trial of parking would distort the measurements.
+    await this.parking();
     return system;
+  }
+
+  /** Waits for the result of the private host's first trial of parking. */
+  async parking(): Promise<ParkingStatus> {
+    const { client } = await this.system();
+    for (;;) {
+      const parking = (await client.status()).hosts[0]?.parking;
+      if (parking && parking.state !== 'trying' && parking.state !== 'waiting') return parking;
+      await sleep(POLL_MS, undefined, { signal: this.#step.over });
+    }
   }
 
   /** Writes a new file into the workspace, for kernels of any account. */

@@ -21,6 +21,7 @@ export function hostStatus(
   const replicas = allocated?.containers.length ?? 0;
   const unguardedGpus = hello && (hello.unguardedGpus ?? host.vitals?.unguardedGpus);
   const rental = controlPlane.provisioning.rentals?.get(id);
+  const { parking, whyNoRoom } = (state !== 'down' && host.gpuReport) || {};
   return {
     id,
     pid: hello?.pid ?? 0,
@@ -31,6 +32,8 @@ export function hostStatus(
     ...(hello?.gpuModels && { gpuModels: hello.gpuModels }),
     ...(host.gpuReport?.isStale === false &&
       state !== 'down' && { gpuMemory: host.gpuReport.gpus }),
+    ...(parking && { parking }),
+    ...(whyNoRoom && controlPlane.loop.core.state.sharesGpus && { whyNoRoom }),
     gpusCommitted: allocated === undefined ? 0 : allocated.allocated.gpuMillis / 1000,
     ...(allocated === undefined ? {} : gpusOf(allocated)),
     ...(allocated &&

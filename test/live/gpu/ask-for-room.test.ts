@@ -1,7 +1,7 @@
 // The wrapper of cudaMalloc and its channel, with stand-ins for two CUDA runtimes and the ledger.
 import { execFile, execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -13,8 +13,8 @@ import {
   type MakeGpuRoom,
   RoomChannel,
 } from '../../../live/agent/kernel/room/channel.ts';
-import { roomLibrary } from '../../../live/agent/kernel/room/library.ts';
-import { testWithPart } from '../../skip.ts';
+import { FLAGS, roomLibrary } from '../../../live/agent/kernel/room/library.ts';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 
 const library = await roomLibrary();
@@ -129,6 +129,12 @@ check('malformed requests, and those above the limit, do not reach the ledger', 
   assert.is(await printed('{new.twice(2) for _ in range(200)}'), '{2}');
   assert.is(asked, MAX_REQUESTS_PER_MINUTE);
   await channel.close();
+});
+
+test("the program's image builds the library as an agent would", () => {
+  const dockerfile = readFileSync(join(PROJECT_ROOT, 'live/swarm/Dockerfile'), 'utf8');
+  assert.match(dockerfile, `RUN cc ${FLAGS.join(' ')} `);
+  assert.match(dockerfile, 'COPY --from=room /ask_for_room.so live/helper/');
 });
 
 test.run();

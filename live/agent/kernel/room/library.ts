@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,13 +8,15 @@ import { helperFolder } from '../../../files/helper-folder.ts';
 
 const MAX_BUILD_MS = 60_000;
 /** Without a link to the host's C library, the result also loads in images that have another. */
-const FLAGS = '-O2 -shared -fPIC -nostdlib -fno-stack-protector -U_FORTIFY_SOURCE'.split(' ');
+export const FLAGS = '-O2 -shared -fPIC -nostdlib -fno-stack-protector -U_FORTIFY_SOURCE'.split(
+  ' ',
+);
 
 export type RoomLibrary = { bytes: Uint8Array } | { failure: string };
 
 let built: Promise<RoomLibrary> | undefined;
 
-/** The wrapper of cudaMalloc, compiled once with this host's `cc`. Never rejects. */
+/** The wrapper of cudaMalloc: an image's own, or else compiled once with `cc`. Never rejects. */
 export function roomLibrary(): Promise<RoomLibrary> {
   built ??= build().catch(({ code, syscall, stderr, message }) => ({
     failure:
@@ -25,6 +28,8 @@ export function roomLibrary(): Promise<RoomLibrary> {
 }
 
 async function build(): Promise<RoomLibrary> {
+  const ready = join(helperFolder(), 'ask_for_room.so');
+  if (existsSync(ready)) return { bytes: await readFile(ready) };
   const folder = await mkdtemp(join(tmpdir(), 'nbos-room-'));
   try {
     const library = join(folder, 'room.so');

@@ -1,4 +1,4 @@
-"""The functions that the cells of `nbos doctor --gpu` call, and its script for torchrun.
+"""The functions that the trials of an agent and of `nbos doctor --gpu` call. Also runs in torchrun.
 
 The doctor copies this file into its private workspace, so it must not import the helper.
 """
@@ -189,3 +189,8 @@ def exceed_free_memory(mb: int) -> None:
 
     torch.empty(torch.cuda.mem_get_info()[0] + (mb << 20), dtype=torch.uint8, device='cuda')
     torch.cuda.empty_cache()
+
+
+def ask_for_room() -> None:
+    """Sends the agent one request, through the library that wraps this kernel's allocations."""
+    ctypes.CDLL(os.environ['NOTEBOOKOS_GPU_ROOM'] + '.so').nbos_ask_for_context()

@@ -1,0 +1,72 @@
+import { readdir, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { parseStored } from '../../files/format-version.ts';
+import { writeWhole } from '../../files/write-whole.ts';
+
+export const VERDICTS_FORMAT = 1;
+const FILE = 'parking-trials.json';
+
+/** What a verdict holds for. A change of any of these needs a new trial. */
+export interface TrialSetting {
+  readonly driver: string;
+  readonly model: string;
+  readonly kernels: 'processes' | 'containers';
+}
+
+/** `trying` is written before the driver is asked to park, and stays if the host hangs then. */
+export interface StoredVerdict extends TrialSetting {
+  readonly state: 'trying' | 'passed' | 'failed';
+  readonly reason?: string;
+  /** When the state was written, in ms since the epoch. */
+  readonly at: number;
+}
+
+export const NEVER_ENDED = 'its trial never ended, so the driver may hang';
+/** A trial that was begun more recently may still be under way. */
+const RUNNING_MS = 30_000;
+
+/** Whether a verdict keeps parking off, as seen from outside the agent. */
+export function hasFailed({ state, at }: StoredVerdict): boolean {
+  return state === 'failed' || (state === 'trying' && Date.now() - at > RUNNING_MS);
+}
+
+/**
+ * The verdicts in a host's directory. A missing or damaged file has none, so the trial is repeated.
+ * @throws NbosError format-version
+ */
+export async function readVerdicts(folder: string): Promise<StoredVerdict[]> {
+  const path = join(folder, FILE);
+  const text = await readFile(path, 'utf8').catch(() => '');
+  const stored = parseStored(path, text, VERDICTS_FORMAT) as { verdicts?: unknown } | undefined;
+  return Array.isArray(stored?.verdicts) ? stored.verdicts.filter((each) => each?.state) : [];
+}
+
+export function isFor(verdict: StoredVerdict, { driver, model, kernels }: TrialSetting): boolean {
+  return verdict.driver === driver && verdict.model === model && verdict.kernels === kernels;
+}
+
+/** Replaces the verdict for a setting, or without `outcome` deletes it. */
+export async function writeVerdict(
+  folder: string,
+  setting: TrialSetting,
+  outcome?: Pick<StoredVerdict, 'state' | 'reason'>,
+): Promise<void> {
+  const verdicts = (await readVerdicts(folder)).filter((each) => !isFor(each, setting));
+  if (outcome !== undefined) verdicts.push({ ...setting, ...outcome, at: Date.now() });
+  await writeWhole(join(folder, FILE), `${JSON.stringify({ v: VERDICTS_FORMAT, verdicts })}\n`);
+}
+
+/** The verdicts of all hosts of a data directory. */
+export async function verdictsOfSite(data: string): Promise<StoredVerdict[]> {
+  return (await Promise.all((await hostFolders(data)).map(readVerdicts))).flat();
+}
+
+/** Makes the hosts of a data directory repeat their trials when they next start. */
+export async function forgetVerdicts(data: string): Promise<void> {
+  for (const folder of await hostFolders(data)) await rm(join(folder, FILE), { force: true });
+}
+
+async function hostFolders(data: string): Promise<string[]> {
+  const hosts = await readdir(join(data, 'hosts'), { withFileTypes: true }).catch(() => []);
+  return hosts.filter((each) => each.isDirectory()).map(({ name }) => join(data, 'hosts', name));
+}

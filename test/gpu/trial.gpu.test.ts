@@ -1,0 +1,51 @@
+// time-limit: 600 s
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { Lab } from './lab.ts';
+import { onPretend } from './one-host.ts';
+import { setMachine } from './pretend-machine.ts';
+
+onPretend(test, 'a driver that parks but cannot restore costs no training', async () => {
+  setMachine({ restore_failures: 100 });
+  const lab = await Lab.up(1, ['timeSliceMs=1s']);
+  const { system } = lab.host;
+  try {
+    const verdict = /parking.* is off: its trial failed: the driver did not restore it/;
+    assert.match((await system.nbos(['status'])).stdout, verdict);
+    assert.match((await system.nbos(['doctor', '--data', system.data])).stdout, verdict);
+
+    const stop = await lab.train(await lab.notebook(300));
+    const cell = lab.start(await lab.notebook(), '%%gpus 1\ntiny.step()');
+    await lab.untilLogged('a cell cannot be suspended');
+    await stop();
+    assert.is((await cell.done)['status'], 'ok');
+    assert.not.match(await lab.journal(), 'parked"');
+  } finally {
+    setMachine({ restore_failures: 0 });
+    await lab.stop();
+  }
+});
+
+onPretend(
+  test,
+  'a failed restore costs one process but no saved variable, and ends parking',
+  async () => {
+    const lab = await Lab.up();
+    const { system } = lab.host;
+    try {
+      assert.match((await system.nbos(['status'])).stdout, 'parking works');
+      const ann = await lab.notebook(100);
+      await ann.printed('kept = 7');
+      await (await lab.notebook()).printed('%%gpus 1\npass');
+      setMachine({ restore_failures: 100 });
+      assert.match(await ann.printed('tiny.step(); print(kept)'), /^7\n.*could not be restored/);
+      assert.is((await lab.host.untilTried()).state, 'off');
+      await lab.until('it cannot be parked', async () => (await lab.kept(ann))?.canPark === false);
+    } finally {
+      setMachine({ restore_failures: 0 });
+      await lab.stop();
+    }
+  },
+);
+
+test.run();
