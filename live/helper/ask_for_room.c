@@ -19,6 +19,8 @@
 enum { OUT_OF_MEMORY = 2, NOT_INITIALIZED = 3 };
 // A neighbour may take the room first. The agent answers sooner than MAX_WAIT_S unless it hangs.
 enum { MAX_TRIES = 3, MAX_WAIT_S = 330 };
+// A GPU refuses allocations while its driver still reports free memory, so each try asks for more.
+static const size_t EXTRA_MB[MAX_TRIES] = {1, 128, 512};
 
 struct runtime {
   int (*allocate)(void **, size_t);
@@ -106,7 +108,7 @@ int cudaMalloc(void **pointer, size_t bytes) {
   int is_repeat = failed_bytes == bytes && runtime.clear_error;
   int result = runtime.allocate(pointer, bytes);
   for (int tries = 0; result == OUT_OF_MEMORY && is_repeat && tries < MAX_TRIES; tries++) {
-    if (!gets_room((bytes >> 20) + 1)) break;
+    if (!gets_room((bytes >> 20) + EXTRA_MB[tries])) break;
     runtime.clear_error();
     result = runtime.allocate(pointer, bytes);
   }

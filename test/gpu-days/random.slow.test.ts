@@ -1,6 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { withMarginMb } from '../../core/gpus/booking.ts';
+import { RESERVE_MB } from '../../live/agent/gpu/ledger/reserve.ts';
 import { seedCount, seedsWith } from '../seeds.ts';
 import { inVirtualTime } from '../virtual-time.ts';
 import { type Day, type MemoryStep, randomDay } from './day.ts';
@@ -15,10 +16,13 @@ const REGRESSIONS = Object.values({
 /** The third run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 3;
 
-/** Lives the day as plain processes, all on the smallest GPU, less the margin of running cells. */
+/** Lives the day as plain processes, all on the smallest GPU, less what running cells keep free. */
 async function fitsPlainly({ gpusMb, reserveMb, people, actions }: Day): Promise<boolean> {
   const sizeMb = Math.min(...gpusMb);
-  const machine = new Machine([sizeMb], reserveMb + withMarginMb(sizeMb) - sizeMb);
+  const machine = new Machine(
+    [sizeMb],
+    reserveMb + Math.max(RESERVE_MB, withMarginMb(sizeMb) - sizeMb),
+  );
   let fits = true;
   const refused = (mb: number): void => {
     fits &&= mb > Math.max(...gpusMb);

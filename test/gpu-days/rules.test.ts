@@ -114,6 +114,29 @@ test('without asking for room, a repeat parks idle neighbours, and only a turn e
   }
 });
 
+test('a running cell keeps a reserve, from caches first, and no process is ended for it', async () => {
+  for (const [canPark, cacheMb, freeMb, seen] of [
+    [true, 0, 520, []],
+    [true, 1_000, 100, ['trim 0']],
+    [true, 0, 100, ['park 0']],
+    [false, 0, 100, []],
+  ] as const) {
+    const { site, train, ann, bob } = await server([8_192], canPark);
+    await ann.run([load(2_000), batch(cacheMb)]);
+    await train(bob, [load(site.machine.freeOn(0) - CONTEXT_MB - freeMb)]);
+    assert.equal(site.seen, seen);
+  }
+});
+
+test('of two threads that ask for room together, one is refused and gives way', async () => {
+  const { site, ann, bob } = await server();
+  for (const each of [ann, bob]) await each.run([load(2_500)]);
+  const { signal } = new AbortController();
+  const answers = Promise.all([ann, bob].map(({ devices }) => devices.makeRoom(3_000, signal)));
+  await site.pass(2_000);
+  assert.equal([await answers, site.seen], [[true, false], ['park 1']]);
+});
+
 test('after an error, idle caches are emptied for any code', async () => {
   const { site, ann, bob } = await server();
   await ann.run([load(200), batch(6_000)]);

@@ -106,7 +106,7 @@ export class Lab {
 
   /** Closes all notebooks, and waits until the GPU is empty. */
   async clear(): Promise<void> {
-    setMachine({ exclusive: 0, mismatch: 0 });
+    setMachine({ exclusive: 0, mismatch: 0, unusable_mb: 0 });
     for (const { id } of this.#notebooks.splice(0))
       await this.host.system.fetch(`/api/kernels/${id}`, { method: 'DELETE' });
     await this.until('the GPU is empty', async () => {

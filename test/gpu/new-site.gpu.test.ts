@@ -31,6 +31,10 @@ print(torch.cuda.get_per_process_memory_fraction())`);
     await ann.printed('%%gpus 1\ntiny.step()');
     await lab.untilState(bob, 'parked');
     assert.is(await bob.printed('print(weights.cpu().tolist())'), '[0, 1, 2, 3]');
+
+    // This fits only if the failed allocation asks for room, and the idle notebook gives way.
+    await bob.printed('tiny.malloc(6000)');
+    await lab.untilState(ann, 'parked');
   } finally {
     await lab.stop();
   }

@@ -2,12 +2,14 @@
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Lab } from './lab.ts';
-import { IS_PRETEND, onPretend } from './one-host.ts';
+import { IS_PRETEND, onPretend, PID } from './one-host.ts';
+import { setMachine } from './pretend-machine.ts';
 
 const test = suite('asking for room');
 const TORCH =
   "import torch; mb = lambda n: len(torch.empty(n << 20, dtype=torch.uint8, device='cuda')) >> 20";
 const SCRIPT = `${TORCH}; print(mb(6000))`;
+const CONTEXT_MB = 414;
 let lab: Lab;
 
 if (IS_PRETEND) {
@@ -21,7 +23,7 @@ if (IS_PRETEND) {
 onPretend(test, 'an idle neighbour gives way only for an allocation that would fail', async () => {
   const bob = await lab.notebook(3_000);
   const ann = await lab.notebook();
-  assert.is(await ann.printed(`${TORCH}\nprint(mb(3000), mb(4000))`), '3000 4000');
+  assert.is(await ann.printed(`${TORCH}\nprint(mb(3000), mb(3800))`), '3000 3800');
   assert.match(await ann.failure('mb(9000)'), 'OutOfMemoryError');
   assert.not.match(await lab.journal(), 'parked"');
   assert.is(await ann.printed('print(mb(6000))'), '6000');
@@ -69,17 +71,87 @@ os.remove('filled'); mb(10)`,
   assert.is(reply['status'], 'ok', String(reply['evalue']));
 });
 
+onPretend(
+  test,
+  'a failed allocation counts for more than the free memory that the driver shows',
+  async () => {
+    const bob = await lab.notebook(3_000);
+    const ann = await lab.notebook(10);
+    setMachine({ unusable_mb: 100 });
+    // This leaves 50 MB by the driver's figure.
+    await ann.printed(`tiny.malloc(${8_192 - 3_010 - 2 * CONTEXT_MB - 50})`);
+    await lab.untilState(bob, 'parked');
+  },
+);
+
+onPretend(test, 'a library that cannot ask finds a reserve beside a running cell', async () => {
+  const bob = await lab.notebook(3_000);
+  const ann = await lab.notebook();
+  const stop = await lab.train(ann, `tiny.load(${8_192 - 3_000 - 2 * CONTEXT_MB - 50})`);
+  await lab.untilState(bob, 'parked');
+  await stop();
+});
+
+onPretend(test, 'a notebook is parked without its cache, and returns to less memory', async () => {
+  const ann = await lab.notebook();
+  await ann.printed(`${TORCH}\nweights = torch.arange(4).cuda(); mb(6000)`);
+  await (await lab.notebook()).printed('%%gpus 1\npass');
+  await lab.untilState(ann, 'parked');
+  assert.ok((await lab.kept(ann))!.keptMb < 500);
+  await lab.besideOutsider(3_000, async () => {
+    assert.is(await ann.printed('print(weights.cpu().tolist())'), '[0, 1, 2, 3]');
+    const note = /outside NotebookOS, process \d+ \(python\), holds 3.3 GB/;
+    assert.match(await ann.failure('mb(6000)'), note);
+  });
+});
+
+onPretend(test, 'a failed script counts as a failure, and a printed log does not', async () => {
+  const bob = await lab.notebook(3_000);
+  const ann = await lab.notebook(10);
+  const log = "'Traceback (most recent call last): CUDA out of memory'";
+  await ann.printed('!false');
+  assert.not.match(await ann.printed(`tiny.step(); print(${log})\n!echo ${log}`), 'NotebookOS');
+
+  const script = `import sys, tiny
+try: tiny.load(5000); print('finished')
+except RuntimeError: sys.exit('RESOURCE_EXHAUSTED: Out of memory while trying to allocate')`;
+  await ann.printed(`import sys; script = ${JSON.stringify(script)}`);
+  const piped = '!{sys.executable} -c "import tiny; tiny.malloc(9000)" 2>&1 | cat';
+  assert.match(await ann.printed(piped), 'on a GPU that it shared');
+  const cell = '!{sys.executable} -c "{script}"\n!true';
+  assert.match(await ann.printed(cell), 'on a GPU that it shared');
+  assert.match(await ann.printed(cell), 'finished');
+  await lab.untilState(bob, 'parked');
+});
+
+onPretend(test, 'two threads that wait for room together do not wait for each other', async () => {
+  const serve = `${TORCH}; import contextlib, os, threading, time
+tiny.load(2500); mb(1)
+def serve():
+    while not os.path.exists('go'): time.sleep(0.005)
+    with contextlib.suppress(torch.OutOfMemoryError): open(f'got {mb(3000)}', 'w').close()
+threading.Thread(target=serve).start()`;
+  const notebooks = [await lab.notebook(), await lab.notebook()];
+  const pids: string[] = [];
+  for (const each of notebooks) pids.push(await each.printed(`${serve}\n${PID}`));
+  await (await lab.notebook()).printed(`%%gpus 0
+import os, time
+open('go', 'w').close()
+while not os.path.exists('got 3000'): time.sleep(0.05)`);
+  for (const [at, each] of notebooks.entries()) assert.is(await each.printed(PID), pids[at]);
+});
+
 test.run();
 
 const two = suite('a second GPU');
 
-onPretend(two, 'a cell that wants one is told of %gpus 2, once', async () => {
+onPretend(two, "a cell that wants one is told of 'cuda', and then of %gpus 2, once", async () => {
   lab = await Lab.up(2);
   try {
     const ann = await lab.notebook();
     assert.not.match(await ann.failure('tiny.step(); 1 / 0'), '%gpus');
     const code = "import torch; torch.empty(1, device='cuda:1')";
-    assert.match(await ann.failure(code), /one of the 2 GPUs of its host.*%gpus 2/);
+    assert.match(await ann.failure(code), /one of the 2 GPUs of its host.*Write 'cuda'.*%gpus 2/);
     assert.not.match(await ann.failure(code), '%gpus');
     const bob = await lab.notebook();
     assert.match(await bob.printed("tiny.step(); dict(device_map='auto');"), /the CPU.*%gpus 2/);

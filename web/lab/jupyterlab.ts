@@ -213,7 +213,7 @@ export interface Lab {
     defaultButton?: number;
   }): Promise<{ button: { accept: boolean } }>;
   InputDialog: {
-    getNumber(options: object): Promise<{ value: number | null }>;
+    getText(options: object): Promise<{ value: string | null }>;
     getItem(options: object): Promise<{ value: string | null }>;
   };
   Notification: {

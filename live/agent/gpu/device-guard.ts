@@ -136,6 +136,8 @@ export class DeviceGuard {
       limitMb: () => shared.limitMb(kernel),
       neighboursMb: () => shared.neighboursMb(kernel),
       stuckMb: () => shared.stuckMb(kernel),
+      outsider: () => this.#meter.outsider(shared.leaseOf(kernel)?.devices[0] ?? -1),
+      hasProgramLeft: () => this.#meter.hasProgramLeft(kernel),
       hasRoomToReturn: (idleMs) => shared.hasRoomToReturn(kernel, idleMs),
       hasLargerGpu: () =>
         shared.leaseOf(kernel)?.devices.some((gpu) => memoryMb[gpu]! < Math.max(...memoryMb)) ===

@@ -1,7 +1,7 @@
 import { existsSync, readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { freemem } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
@@ -19,7 +19,7 @@ import {
   prepareAccess,
 } from './devices-cgroup.ts';
 import type { Gpu, GpuInventory } from './discovery.ts';
-import type { GpuReading } from './ledger/gpu-meter.ts';
+import type { GpuReading, Outsider } from './ledger/gpu-meter.ts';
 import {
   askNvidia,
   fieldsOf,
@@ -234,7 +234,7 @@ export class HostGpuAccess implements GpuAccess {
       linesOf((await askNvidia(this.#nvidia, query)) ?? '').map(fieldsOf);
     const [gpus, programs] = await Promise.all([
       ask('--query-gpu=uuid,memory.free,compute_mode'),
-      ask('--query-compute-apps=gpu_uuid,pid,used_gpu_memory'),
+      ask('--query-compute-apps=gpu_uuid,pid,used_gpu_memory,process_name'),
     ]);
     this.#hidesMemory ||= programs.some(([, , mb]) => mb?.includes('N/A'));
     const canDetect =
@@ -244,16 +244,19 @@ export class HostGpuAccess implements GpuAccess {
       const [, listedFree, mode = ''] = gpus.find(([each]) => each === uuid) ?? [];
       const free = this.isUnified ? Math.floor(freemem() / 2 ** 20) : listedFree;
       const heldMb = new Map<string, number>();
-      let foreignMb = 0;
-      for (const [, pid, text] of programs.filter(([each]) => canDetect && each === uuid)) {
+      const outsiders: Outsider[] = [];
+      for (const [, pid, text, path = ''] of programs.filter(
+        ([each]) => canDetect && each === uuid,
+      )) {
         const mb = Number(text) || 0;
         const owner = containers[trees.findIndex((pids) => pids.includes(Number(pid)))];
-        if (owner === undefined) foreignMb += mb;
+        if (owner === undefined) outsiders.push({ pid: Number(pid), name: basename(path), mb });
         else heldMb.set(owner.id, (heldMb.get(owner.id) ?? 0) + mb);
       }
       return {
         heldMb: canDetect && Number(free) >= 0 ? heldMb : undefined,
-        foreignMb,
+        foreignMb: outsiders.reduce((sum, { mb }) => sum + mb, 0),
+        outsider: outsiders.sort((a, b) => b.mb - a.mb)[0],
         freeMb: Number(free) || 0,
         isExclusive: /Exclusive|Prohibited/i.test(mode),
       };

@@ -1,6 +1,7 @@
 import type { GpuWork, KeptGpus } from '../../../core/gpus/kept.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
+import type { Outsider } from './ledger/gpu-meter.ts';
 import type { Asked, Described, Taken } from './ledger/records.ts';
 import type { GivingWay } from './ledger/requests.ts';
 import type { Background } from './ledger/shared-gpus.ts';
@@ -15,8 +16,8 @@ export interface Violation {
   readonly exit: string;
 }
 
-/** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpus
- * and SharedGpus. */
+/** One kernel's view of the host's GPUs. Methods without a comment are described in HostGpus,
+ * SharedGpus and GpuMeter. */
 export interface KernelDevices {
   /** Most host memory, in MB per GPU, for copies of GPU variables that are waiting to be saved. */
   readonly copyMb: number;
@@ -52,6 +53,9 @@ export interface KernelDevices {
   limitMb(): number | undefined;
   neighboursMb(): number;
   stuckMb(): number;
+  /** The largest program outside NotebookOS on the GPU of the kernel's shared lease. */
+  outsider(): Outsider | undefined;
+  hasProgramLeft(): boolean;
   /** Whether this host has a GPU with more memory than that of the kernel's shared lease. */
   hasLargerGpu(): boolean;
   /** This share of a GPU's memory, without a CUDA context; undefined if its size is unknown. */

@@ -8,6 +8,7 @@ import type { GpuAccess } from './access.ts';
 import type { DevicePermissions } from './device-permissions.ts';
 import type { GpuMeter } from './ledger/gpu-meter.ts';
 import type { HostGpus } from './ledger/host-gpus.ts';
+import { keepReserve } from './ledger/reserve.ts';
 import type { SharedGpus } from './ledger/shared-gpus.ts';
 
 /** Interval of memory readings while a cell runs on a shared GPU. Otherwise it is `gpuLookMs`. */
@@ -102,6 +103,7 @@ export class MemoryWatch {
     for (const { id, pid } of users)
       if (permissions.pidOf(id) === pid)
         this.#enter(id, hasMoved || permissions.accessing.includes(id), startedAt);
+    if (!hasMoved && permissions.accessing.length === 0) keepReserve(gpus, shared, meter);
   }
 
   /** While a process `mayBeMoving` to or from host memory, the driver shows only a part of it. */

@@ -21,6 +21,8 @@ const NOTICES = {
   shell: "a callback waits for the notebook's GPU, which was lent to another notebook.",
   thread:
     "a thread or child waits until the notebook's GPU has room. To queue for it, run a GPU cell.",
+  refused:
+    'a thread or callback ran out of GPU memory, because a neighbour needed it at the same moment. Only cells and jobs queue for a GPU.',
   dropped: "this widget's callback was cancelled while it waited for a GPU.",
 };
 
@@ -41,6 +43,7 @@ export class BetweenCells {
   /** When to tell the user of the current wait: undefined without a wait, Infinity once told. */
   #noticeAt: number | undefined;
   #lastHeader = '{}';
+  #hasExplainedRefusal = false;
 
   constructor(deps: ProcessDependencies, state: Readonly<Supervised>, process: KernelProcess) {
     this.#deps = deps;
@@ -100,6 +103,7 @@ export class BetweenCells {
     this.#isInCallback = false;
     if (isReturn(submit)) return;
     this.#lastHeader = submit.header;
+    this.#hasExplainedRefusal = false;
     this.#mayRunCallback = this.#held.length > 0;
   }
 
@@ -150,6 +154,16 @@ export class BetweenCells {
     // The request fails only if the process has ended.
     this.#waiter = (await this.#process.cards?.waiter().catch(() => undefined)) ?? 'none';
     this.#watchAt = this.#deps.now() + WATCH_MS;
+  }
+
+  /** Tells the user, once after a cell, if an allocation has failed in favour of a neighbour. */
+  async explainRefusal(room: Promise<boolean>): Promise<boolean> {
+    if (await room) return true;
+    if (this.#deps.devices.wayOut() !== undefined && !this.#hasExplainedRefusal) {
+      this.#hasExplainedRefusal = true;
+      this.#say('refused');
+    }
+    return false;
   }
 
   #say(notice: keyof typeof NOTICES): void {

@@ -109,12 +109,22 @@ function wayOut({ state, ledger }: Context): GivingWay | undefined {
   return state.process?.eviction === undefined ? ledger.wayOut() : 'park';
 }
 
+/**
+ * A cache is emptied before parking, so that the driver shows the size with which the process will
+ * return. Only a cell's end reports the cache, and threads and callbacks may have filled it since.
+ */
+function mayHaveCache({ facts, replica }: Context): boolean {
+  const hasBackground = pinReason(replica.log(), 'activity') || pinReason(replica.log(), 'widget');
+  return facts.cuda.state === 'on' && Boolean(facts.cuda.cacheMb || hasBackground);
+}
+
 function giveWay(context: Context): void {
   const way = context.ledger.kept() && wayOut(context);
   // If the kernel is already parked (its GPU state is in host memory), park it again: a background
   // job may have started CUDA since. Skip measuring and saving, which a parked process cannot do.
   if (way === 'park' && context.ledger.kept()?.state === 'parked') park(context);
-  else if (way === 'trim') perform(context, { to: 'trim' });
+  else if (way === 'trim' || (way === 'park' && mayHaveCache(context)))
+    perform(context, { to: 'trim' });
   else if (way === 'park') measure(context);
   else if (way === 'restart') perform(context, { to: 'verify' });
 }
@@ -139,6 +149,7 @@ export function idleTaskEnded(context: Context, task: Task, result: TaskResult):
 function goOn(context: Context, task: Task, result: TaskResult): void {
   const way = wayOut(context);
   if (task.to === 'vacate') giveWay(context);
+  else if (task.to === 'trim' && way === 'park') measure(context);
   else if (task.to === 'verify' && way === 'park') giveWay(context);
   else if (task.to === 'verify' && way === 'restart') replaceProcess(context, { is: 'voluntary' });
   else if (task.to === 'measure' && result.is === 'measured' && way === 'park')

@@ -123,7 +123,7 @@ export class Supervisor {
   /** See `KernelDevices.makeRoom`. */
   makeRoom(neededMb: number, signal: AbortSignal): Promise<boolean> {
     const room = this.#deps.devices.makeRoom(neededMb, signal);
-    return this.sharedRun?.explainWait(room) ?? room;
+    return this.sharedRun?.explainWait(room) ?? this.betweenCells.explainRefusal(room);
   }
 
   /** Resolves when the save, parking or replacement that is under way between cells has ended. */

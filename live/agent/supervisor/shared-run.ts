@@ -2,15 +2,14 @@ import { CONTEXT_ROOM_MB } from '../../../core/gpus/booking.ts';
 import { workOf } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { isOverWithin } from '../../async/within.ts';
-import { parseObject, readField } from '../../jupyter/fields.ts';
+import { parseObject } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { gbText, OUT_OF_MEMORY } from '../../wire/gpu-memory.ts';
+import { gbText } from '../../wire/gpu-memory.ts';
 import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
+import { MemoryErrors } from './memory-errors.ts';
 import type { Cell } from './state.ts';
 
-/** A script's failure does not fail the cell that runs it, and shows only in the output. */
-const PRINTED_BY_SCRIPT = ['CUDA out of memory', 'CUDA error: out of memory'];
 const TORCH_SIZES = /Tried to allocate ([\d.]+) GiB.*?total capacity of ([\d.]+) GiB/;
 
 /** Whether PyTorch's error is about one allocation that even an empty GPU could not serve. */
@@ -41,7 +40,7 @@ export class SharedRun {
   #checkAt: number;
   #helpAt = 0;
   #hasExplainedWait = false;
-  #hasPrintedError = false;
+  readonly #errors = new MemoryErrors();
 
   constructor(deps: ProcessDependencies, process: KernelProcess, cell: Cell) {
     this.cell = cell;
@@ -80,15 +79,10 @@ export class SharedRun {
     if (mb > 0) this.#neighbours = { mb, at: this.#deps.now() };
   }
 
-  heard({ header, content }: JupyterMessage): void {
-    const bytes = Buffer.from(content.buffer, content.byteOffset, content.byteLength);
-    if (!PRINTED_BY_SCRIPT.some((text) => bytes.includes(text))) return;
-    if (readField(header, 'msg_type') !== 'stream') return;
-    if (this.#isJob && this.#deps.now() >= this.#helpAt) {
-      this.#helpAt = this.#deps.now() + HELP_AGAIN_MS;
-      queueMicrotask(() => this.#helpJob());
-    }
-    this.#hasPrintedError = true;
+  heard(message: JupyterMessage): void {
+    if (!this.#errors.read(message) || !this.#isJob || this.#deps.now() < this.#helpAt) return;
+    this.#helpAt = this.#deps.now() + HELP_AGAIN_MS;
+    queueMicrotask(() => this.#helpJob());
   }
 
   /**
@@ -109,29 +103,36 @@ export class SharedRun {
   /** Measures what the cell has left on the GPU, and explains an error that sharing has caused. */
   async finish(reply: JupyterMessage, captureMs: number): Promise<void> {
     const { devices, log, kernel } = this.#deps;
-    const { ename = '', evalue = '' } = parseObject(reply.content) ?? {};
+    const { evalue = '' } = parseObject(reply.content) ?? {};
     const { state, usedMb } = this.#process.cuda;
     const usesCuda = state === 'on' || devices.kept() !== undefined;
-    const hasFailed =
-      this.#hasPrintedError || (usesCuda && OUT_OF_MEMORY.test(`${ename} ${evalue}`));
+    const isNamed = this.#errors.isNamedIn(reply);
     // Asking the driver takes tens of milliseconds, so the reply waits for that only if the size is
     // known to have changed. Of libraries other than PyTorch, that is not known.
     const isMeasured = state === 'on' && devices.kept() !== undefined;
-    if (hasFailed || (usesCuda && (!isMeasured || usedMb !== this.#before.usedMb))) {
+    if (isNamed || (usesCuda && (!isMeasured || usedMb !== this.#before.usedMb))) {
       if (await isOverWithin(devices.read(), MAX_READ_MS)) devices.measureContext(usedMb);
     } else if (usesCuda && usedMb === 0)
       inBackground(log, 'the memory of the GPUs was not read', devices.read(), { kernel });
-    if (!hasFailed || this.#isJob) return;
+    if (this.#isJob || !this.#errors.hasFailed(reply, usesCuda, devices.hasProgramLeft())) return;
     if (!exceedsGpu(String(evalue)) || devices.hasLargerGpu()) this.#explain(captureMs);
     devices.ranOutOfMemory(this.isExhausted);
   }
 
-  /** Says why memory ran out `agoMs` ago, unless the cell had the largest GPU to itself. */
+  /** Says why memory ran out `agoMs` ago, unless the cell had all of the largest GPU. */
   #explain(agoMs: number): void {
     const { devices, now } = this.#deps;
     this.#noteNeighbours();
     const wasShared = now() - this.#neighbours.at <= NEIGHBOUR_MS + agoMs;
-    if (!wasShared && !devices.hasLargerGpu()) return;
+    const outsider = devices.outsider();
+    const outside = outsider
+      ? ` A program outside NotebookOS, process ${outsider.pid} (${outsider.name}), holds ${gbText(outsider.mb)} of that GPU and never gives way.`
+      : '';
+    const failure = `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on`;
+    if (!wasShared && !devices.hasLargerGpu()) {
+      if (outsider) this.#say(`${failure} its GPU.${outside}`);
+      return;
+    }
     this.isExhausted = true;
     const where = wasShared
       ? `a GPU that it shared. Others had used or booked ${gbText(this.#neighbours.mb)} of it`
@@ -148,9 +149,7 @@ export class SharedRun {
     const cause = whyNoRoom
       ? ` Asking for room is off, because ${whyNoRoom}: tell your administrator.`
       : '';
-    this.#say(
-      `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on ${where}. ${advice}${caveat}${cause}`,
-    );
+    this.#say(`${failure} ${where}.${outside} ${advice}${caveat}${cause}`);
   }
 
   /** Tells the user, once in a cell, why an allocation takes long. */

@@ -35,6 +35,12 @@ function outcomeOf({ decision, isExhausted }: Cell, usedCuda: boolean): CodeOutc
   if (!usedCuda || decision === undefined) return 'fine';
   if (decision.type === 'abort')
     return decision.entry.reason === 'executor-died' ? 'failed' : 'fine';
-  const { status, ename } = parseObject(bytesOf(decision.reply.content)) ?? {};
-  return status === 'error' && ename !== 'KeyboardInterrupt' ? 'failed' : 'fine';
+  const {
+    status,
+    ename,
+    nbos_exit_code: exitCode,
+  } = parseObject(bytesOf(decision.reply.content)) ?? {};
+  if (ename === 'KeyboardInterrupt') return 'fine';
+  // A failed `!python train.py` leaves the status `ok`.
+  return status === 'error' || exitCode !== undefined ? 'failed' : 'fine';
 }

@@ -76,7 +76,9 @@ static void publish_usage(void) {
 
 // Takes memory of a card. The second check keeps two processes from both getting the last of it.
 static int claim(int device, size_t bytes) {
-  if (allocated[device] + bytes > room_on(card_of[device])) return 0;
+  // [PyTorch] Its errors show refusals of 20 MB with 60 MB free.
+  size_t unusable = (size_t)setting("unusable_mb") << 20;
+  if (allocated[device] + bytes + unusable > room_on(card_of[device])) return 0;
   allocated[device] += bytes;
   publish_usage();
   if (allocated[device] <= room_on(card_of[device])) return 1;

@@ -88,10 +88,10 @@ check('a refusal, a failure, an empty promise or no agent leaves the usual error
   const asked: number[] = [];
   const { channel, printed } = await open(async (mb) => {
     asked.push(mb);
-    return mb === 4 ? Promise.reject(new Error('broken')) : mb === 5;
+    return mb === 4 ? Promise.reject(new Error('broken')) : mb >= 5;
   });
   assert.is(await printed('*map(new.twice, (2, 3, 4))'), '2 2 2');
-  assert.equal(asked, [3, 4, 5, 5, 5]);
+  assert.equal(asked, [3, 4, 5, 132, 516]);
   await channel.close();
   assert.is(await printed('new.twice(2), new.twice(1)'), '2 13');
 });

@@ -87,7 +87,7 @@ test('a failed restore repeats the trial, and a failed trial is repeated after a
 
 test('a shared cell starts beside a trial, which ends if an allocation fails', () =>
   inVirtualTime(async () => {
-    const { ann, after } = await host(['A'], [{ is: 'passed' }], 5_000);
+    const { ann, after } = await host(['A'], [{ is: 'passed' }, { is: 'passed' }], 5_000);
     await after(250);
     ann.take(1, [0], SHARED);
     await ann.open!(1, [0]);

@@ -175,12 +175,16 @@ check('a script runs as a job, shows its log, and is cancelled', async () => {
   await fileItem('wait.py').click({ button: 'right' });
   await choose(ann, 'Run as a job…');
   await ann.getByRole('dialog').getByText('Run wait.py as a job').waitFor();
+  const submitted = ann.waitForRequest(
+    (each) => each.method() === 'POST' && each.url().endsWith('/nbos/jobs'),
+  );
   await ann.getByRole('dialog').getByRole('button', { name: 'Run' }).click();
   const panel = ann.locator('#nbos-jobs');
   await panel.getByText('epoch <b>1</b>').waitFor();
   const listed = await ann.evaluate(`fetch('${site.url}/api/kernels').then((r) => r.text())`);
   const jobs = await site.system.json<{ kernel: string }[]>('/nbos/jobs');
   assert.ok(jobs.length > 0 && jobs.every(({ kernel }) => !String(listed).includes(kernel)));
+  assert.is((await submitted).postDataJSON().gpus, undefined, 'a number asks for whole GPUs');
   await panel.getByRole('button', { name: 'Cancel' }).click();
   await panel.getByText(/^cancelled/).waitFor();
 });

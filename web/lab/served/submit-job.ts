@@ -23,13 +23,16 @@ export async function submit(lab: Lab, app: Application, base: string, path: str
   if (environment === undefined) return undefined;
   // An open notebook would overwrite the job's outputs with its own.
   const output = `${stem}-job-${new Date().toLocaleString('sv').replaceAll(/\D/g, '')}.ipynb`;
-  const { value: gpus } = await lab.InputDialog.getNumber({
+  const { value } = await lab.InputDialog.getText({
     title: `Run ${name} as a job`,
-    label: `GPUs${program ? '' : ` (the outputs go to ${output})`}`,
-    value: 1,
+    label: `Whole GPUs${program ? '' : ` (the outputs go to ${output})`}`,
+    placeholder: 'empty: as for a cell, which may share a GPU',
+    pattern: ' *[0-9]*[.]?[0-9]* *',
     okLabel: 'Run',
   });
-  if (gpus === null) return undefined;
+  if (value === null) return undefined;
+  // As with `nbos run`, a job shares its GPU unless a number asks for whole ones.
+  const gpus = value.trim() === '' ? undefined : Number(value);
   const work = program
     ? { command: [program, `./${name}`] }
     : { kind: 'notebook', command: [name, output] };

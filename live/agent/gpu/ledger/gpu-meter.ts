@@ -1,12 +1,21 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { GpuMemory } from '../../../../core/state/gpu.ts';
 
+/** A process on a GPU that belongs to no kernel, such as a program that was started over ssh. */
+export interface Outsider {
+  readonly pid: number;
+  readonly name: string;
+  readonly mb: number;
+}
+
 /** What the driver shows of one GPU's memory. */
 export interface GpuReading {
   /** MB of each kernel that has any, by its id. Undefined if the driver cannot tell. */
   readonly heldMb: ReadonlyMap<string, number> | undefined;
   /** MB of the other processes that the driver lists. */
   readonly foreignMb: number;
+  /** The largest of those processes. */
+  readonly outsider?: Outsider | undefined;
   readonly freeMb: number;
   /** Whether the GPU's compute mode admits one process at most. */
   readonly isExclusive: boolean;
@@ -16,6 +25,9 @@ export interface GpuReading {
 const GROWING_MS = 3_000;
 /** A smaller rise between two readings is no growth. */
 const MIN_GROWTH_MB = 64;
+
+/** No program that computes on a GPU holds less than this. A desktop may. */
+const MIN_PROGRAM_MB = 256;
 
 /** What a process holds beyond this and its allocator belongs to another library. */
 const MAX_CONTEXT_MB = 1_024;
@@ -88,6 +100,17 @@ export class GpuMeter {
 
   isGrowing(kernel: string): boolean {
     return performance.now() - (this.#usage.get(kernel)?.grewAt ?? -Infinity) < GROWING_MS;
+  }
+
+  /** Whether the kernel's memory has fallen by a program's size since its lease began. */
+  hasProgramLeft(kernel: string): boolean {
+    const heldMb = Math.max(...this.#readings.map((_, gpu) => this.heldMb(kernel, gpu)));
+    return (this.#usage.get(kernel)?.highMb ?? 0) - heldMb >= MIN_PROGRAM_MB;
+  }
+
+  outsider(gpu: number): Outsider | undefined {
+    const outsider = this.#readings[gpu]?.outsider;
+    return outsider && outsider.mb >= MIN_PROGRAM_MB ? outsider : undefined;
   }
 
   /** Whether the last two readings were equal. */

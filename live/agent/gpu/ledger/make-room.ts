@@ -40,6 +40,10 @@ export async function makeRoom(
       if (signal.aborted) return false;
       // The process stands still now, and asks again if the allocation fails after it has resumed.
       if (parts.gpus.isSuspended(kernel)) return true;
+      // A process that waits here holds its allocator's lock, and so cannot give way. Two such
+      // processes would wait for each other, so the one that was asked first takes the error.
+      const isInTheWay = parts.gpus.requests.wayOut(kernel) !== undefined;
+      if (isInTheWay && parts.gpus.leasedTo(kernel).length === 0) return false;
       const progress = advance(parts, kernel, neededMb || contextMbOf(parts.meter));
       if (progress === 'free') return true;
       if (progress === 'giving-way')

@@ -82,8 +82,7 @@ export class SharedGpus {
     if ((claim.spareMb > 0 || !this.#gpus.processes.has(kernel)) && others.some(isParked))
       return true;
     const isGrowing = (each: string): boolean =>
-      this.#meter.isGrowing(each) &&
-      (this.leaseOf(each) !== undefined || this.#habits.get(each)?.background === 'activity');
+      this.#meter.isGrowing(each) && (this.leaseOf(each) !== undefined || this.hasActivity(each));
     return isParked(kernel) && others.some(isGrowing);
   }
 
@@ -164,10 +163,14 @@ export class SharedGpus {
     const shares = this.#habits.get(kernel)?.shares === true;
     const { steps, blockers } = this.#gpus.plan(kernel, cards, shares ? claim : undefined);
     const givesWay = (other: string): boolean =>
-      this.#habits.get(other)?.background !== 'activity' && sinceMs(other) >= idleMs;
+      !this.hasActivity(other) && sinceMs(other) >= idleMs;
     return (
       blockers.length === 0 && steps.every(({ kind, of }) => kind !== 'end' && givesWay(of.kernel))
     );
+  }
+
+  hasActivity(kernel: string): boolean {
+    return this.#habits.get(kernel)?.background === 'activity';
   }
 
   /** Whether the kernel could be computing on a GPU without a lease. */

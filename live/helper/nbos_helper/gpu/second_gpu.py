@@ -1,4 +1,4 @@
-"""Tells a notebook with one GPU how to get a second, when a cell has wanted it."""
+"""Tells a notebook with one GPU what to do when a cell has wanted a second."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from ..naming import loaded
 NAMES_SECOND = re.compile(r'''['"]cuda:[1-9]|\.(cuda|set_device)\([1-9]\)''')
 CUDA_HAS_NO_SUCH_DEVICE = re.compile(r'invalid device|on CUDA device [1-9]', re.IGNORECASE)
 SPREADS_LAYERS = re.compile(r'''device_map\s*=\s*['"](auto|balanced|sequential)|auto_device_map''')
-ADVICE = ('this cell had one of the {count} GPUs of its host{effect}. To use two, run %gpus 2 and '
-          'then this cell again.')
+NOTE = 'this cell had one of the {count} GPUs of its host{effect}'
+USE_TWO = 'To use two, run %gpus 2 and then this cell again.'
+# On a shared server, `cuda:1` usually means "a GPU that is free", and not "a second GPU".
+USE_ANY = ("Write 'cuda' instead of a GPU's number: NotebookOS chooses a GPU with room. Only code "
+           "that uses two at once needs %gpus 2, for which other people's cells must pause.")
 
 
 def device_maps(values: Iterable[object]) -> list[dict]:
@@ -26,17 +29,17 @@ def device_maps(values: Iterable[object]) -> list[dict]:
 
 
 def effect_of_one_gpu(code: str, error: str, values: Iterable[object]) -> str | None:
-    """The end of the note's first sentence, or None if the cell has not missed a second GPU."""
+    """The rest of the note, or None if the cell has not missed a second GPU."""
     if error:
         has_missed = CUDA_HAS_NO_SUCH_DEVICE.search(error) or NAMES_SECOND.search(code)
-        return ', which is cuda:0' if has_missed else None
+        return f', which is cuda:0. {USE_ANY}' if has_missed else None
     if not SPREADS_LAYERS.search(code):
         return None
     maps = device_maps(values)
     if not maps:
-        return ', so layers that do not fit there go to the CPU'
+        return f', so layers that do not fit there go to the CPU. {USE_TWO}'
     is_offloaded = any(place in ('cpu', 'disk') for each in maps for place in each.values())
-    return ', so some layers went to the CPU or the disk' if is_offloaded else None
+    return f', so some layers went to the CPU or the disk. {USE_TWO}' if is_offloaded else None
 
 
 class SecondGpu:
@@ -51,4 +54,4 @@ class SecondGpu:
             return []
         effect = effect_of_one_gpu(cls.code, str(reply.get('evalue', '')), list(variables.values()))
         cls.is_told = effect is not None
-        return [ADVICE.format(count=cls.host_gpus, effect=effect)] if cls.is_told else []
+        return [NOTE.format(count=cls.host_gpus, effect=effect)] if cls.is_told else []

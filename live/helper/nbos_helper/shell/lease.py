@@ -14,6 +14,7 @@ from ..gpu.caches import handle_trim
 from ..gpu.cards import CARDS
 from ..gpu.checkpointer import living
 from ..gpu.children import number_gpus_in_children
+from ..gpu.commands import Commands, watch_commands
 from ..gpu.guard import GUARD, HAD_NONE, GpuNeeded
 from ..gpu.imports import GPU_IMPORTS
 from ..gpu.memory_cap import MEMORY_CAP
@@ -104,6 +105,7 @@ def prepare_cards(cell: dict) -> None:
 def begin_on_cards(code: str) -> None:
     BACKLOG.begin_cell(REGISTRY, code)
     SecondGpu.code = code
+    Commands.exit_code = 0
     if HELPER.cell.get('onDemand'):
         GUARD.begin(code, CARDS.has_started)
         if 'nvidia-smi' in code and HELPER.kernel.nbos_limits is not None:
@@ -117,6 +119,8 @@ def end_on_cards(reply: dict) -> None:
     if GUARD.end(reply, has_loaded_driver=CARDS.driver is not None and not had_driver):
         CARDS.notes.append(HAD_NONE)
     CARDS.notes += SecondGpu.notes(len(CARDS.lease), reply, HELPER.shell.user_ns)
+    if Commands.exit_code and CARDS.lease and CARDS.home:
+        reply['nbos_exit_code'] = Commands.exit_code
     CARDS.synchronize()
     MEMORY_CAP.is_in_cell = False
     MEMORY_CAP.set(None)
@@ -228,3 +232,4 @@ def add_gpu_requests(answering: Callable) -> None:
     kernel.control_handlers['nbos_limit_request'] = answering(handle_limit)
     kernel.control_handlers['nbos_trim_request'] = answering(handle_trim)
     kernel.do_inspect = not_while_parked(kernel.do_inspect)
+    watch_commands()

@@ -1,0 +1,35 @@
+import { CONTEXT_ROOM_MB } from '../../../../core/gpus/booking.ts';
+import { roomMb } from '../../../../core/gpus/handover.ts';
+import type { GpuMeter } from './gpu-meter.ts';
+import type { HostGpus } from './host-gpus.ts';
+import type { SharedGpus } from './shared-gpus.ts';
+
+/** cuBLAS, cuDNN, NCCL and a kernel's first launch take up to this much without asking for room. */
+export const RESERVE_MB = CONTEXT_ROOM_MB;
+
+/**
+ * Asks idle processes to empty their caches, and then to park, on each GPU where a running cell has
+ * less than the reserve free. No process is ended for it, and no cell waits.
+ * Call after a reading during which no process was parked or restored.
+ */
+export function keepReserve(gpus: HostGpus, shared: SharedGpus, meter: GpuMeter): void {
+  for (let gpu = 0; gpu < gpus.count; gpu++) {
+    const asker = `the reserve of GPU ${gpu}`;
+    gpus.requests.withdraw(asker);
+    const lacksMb = RESERVE_MB - meter.freeMb(gpu);
+    if (lacksMb <= 0) continue;
+    const kernel = gpus.leasing(gpu).find((id) => shared.leaseOf(id) && meter.heldMb(id, gpu) > 0);
+    // A process that is already giving way may free enough.
+    const isChanging = gpus.residentsOn(gpu).some((id) => gpus.requests.wayOut(id) !== undefined);
+    if (kernel === undefined || isChanging) continue;
+    const all = gpus.view([gpu]);
+    // Parking would stall a thread that works, and the process would return at once.
+    const processes = all.processes.map((each) =>
+      shared.hasActivity(each.kernel) ? { ...each, canPark: false } : each,
+    );
+    const host = { ...all, processes };
+    const own = processes.find((each) => each.kernel === kernel);
+    const spareMb = roomMb(host, gpu, own) + lacksMb;
+    gpus.requests.perform(asker, gpus.plan(kernel, [gpu], { needMb: 0, spareMb }, host).steps);
+  }
+}
