@@ -137,6 +137,16 @@ test('of two threads that ask for room together, one is refused and gives way', 
   assert.equal([await answers, site.seen], [[true, false], ['park 1']]);
 });
 
+test('a restore that does not fit is planned again with what a thread has taken since', async () => {
+  const { site, ann, bob } = await server();
+  await bob.run([load(2_500)]);
+  await ann.run([load(2_500)], undefined, { wholeGpus: true });
+  await site.pass(20_000);
+  await ann.process.run(0, [load(5_500)]);
+  assert.not.ok(await bob.devices.fits([0]));
+  assert.is(ann.devices.kept()?.keptMb, 5_500 + CONTEXT_MB);
+});
+
 test('after an error, idle caches are emptied for any code', async () => {
   const { site, ann, bob } = await server();
   await ann.run([load(200), batch(6_000)]);

@@ -42,4 +42,15 @@ onPretend(test, 'an idle notebook leaves a long cell, unless it would lose a val
   await stop();
 });
 
+onPretend(test, 'after a cell with two GPUs, an ordinary cell suspends nobody', async () => {
+  const cat = await lab.notebook();
+  await cat.printed('%%gpus 2\ntiny.step(); saved = 7');
+  const stops = [await lab.train(await lab.notebook(10)), await lab.train(await lab.notebook(10))];
+  // With a time slice of an hour, a cell that ends beside the trainings has shared a GPU.
+  const shown = await cat.printed(`tiny.step(); print(saved); ${PID}`);
+  assert.match(shown, /^7\n/);
+  assert.is(await cat.printed(`tiny.step(); print(saved); ${PID}`), shown);
+  for (const stop of stops) await stop();
+});
+
 test.run();

@@ -137,6 +137,7 @@ export class DeviceGuard {
       neighboursMb: () => shared.neighboursMb(kernel),
       stuckMb: () => shared.stuckMb(kernel),
       outsider: () => this.#meter.outsider(shared.leaseOf(kernel)?.devices[0] ?? -1),
+      hasSharingNeighbours: () => shared.hasSharingNeighbours(kernel),
       hasProgramLeft: () => this.#meter.hasProgramLeft(kernel),
       hasRoomToReturn: (idleMs) => shared.hasRoomToReturn(kernel, idleMs),
       hasLargerGpu: () =>
@@ -171,7 +172,12 @@ export class DeviceGuard {
       },
       shown: (ids) => shownDevices(this.#access, this.#moves, ids),
       pairs: (ids) => uuidPairs(this.#access, this.#moves, gpus.keptBy(kernel)?.cards ?? [], ids),
-      fits: (ids) => this.#fits(kernel, ids),
+      fits: async (ids) => {
+        if (await this.#fits(kernel, ids)) return true;
+        // The plan was made with an old reading, and the next one would be the same.
+        await sizes.read();
+        return false;
+      },
       release: (cell) => {
         gpus.requests.withdraw(kernel);
         const stays = shared.leaseOf(kernel) !== undefined && resident().length > 0;

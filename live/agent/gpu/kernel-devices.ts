@@ -53,6 +53,7 @@ export interface KernelDevices {
   limitMb(): number | undefined;
   neighboursMb(): number;
   stuckMb(): number;
+  hasSharingNeighbours(): boolean;
   /** The largest program outside NotebookOS on the GPU of the kernel's shared lease. */
   outsider(): Outsider | undefined;
   hasProgramLeft(): boolean;

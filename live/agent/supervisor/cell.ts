@@ -30,6 +30,7 @@ export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 
       retryAt: 0,
       replacements: 0,
       isProbed: false,
+      isRenewed: false,
       borrows: false,
     },
     requests: [],

@@ -8,7 +8,7 @@ import type { Cell } from './state.ts';
  * host's GPU bookkeeping together, so that the two agree.
  */
 
-const MILLIS_PER_GPU = 1_000;
+export const MILLIS_PER_GPU = 1_000;
 
 /** Tries to lease GPUs for a cell. Returns their ids, or the reason why the cell got none. */
 export function takeLease(context: Context, cell: Cell): Taken {

@@ -40,8 +40,8 @@ export class MemoryErrors {
   }
 
   /**
-   * `hasProgramLeft`: a program has taken GPU memory during the cell and has ended. That is the only
-   * sign where its exit code is hidden, as in `python train.py | tee log`.
+   * `hasProgramLeft`: a program has taken GPU memory during the cell and has ended. That is the
+   * only sign where its exit code is hidden, as in `python train.py | tee log`.
    */
   hasFailed(reply: JupyterMessage, usesCuda: boolean, hasProgramLeft: boolean): boolean {
     const { ename, nbos_exit_code: exitCode } = parseObject(reply.content) ?? {};

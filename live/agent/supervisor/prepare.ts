@@ -9,7 +9,7 @@ import { type GpuNeed, UNCHECKED } from '../kernel/cuda.ts';
 import { conclude, enter, reject, YIELD } from './cell.ts';
 import { type Context, hasCuda, note, perform, RETRY_MS } from './context.ts';
 import type { TaskResult } from './events.ts';
-import { bind, takeLease } from './lease.ts';
+import { bind, MILLIS_PER_GPU, takeLease } from './lease.ts';
 import { replaceProcess } from './process.ts';
 import { type Cell, isOnDemand, type Preparing, type Task } from './state.ts';
 
@@ -123,6 +123,8 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
   if (task.to === 'run') begin(context, cell);
   else if (task.to === 'load' && phase.stage === 'load-gpu') enter(context, phase, 'run');
   else if (task.to === 'vacate' && context.ledger.kept()) perform(context, { to: 'verify', cell });
+  else if (task.to === 'verify' && phase.stage === 'count')
+    replaceProcess(context, { is: 'voluntary' });
   else if (task.to === 'verify' && phase.stage === 'book') replaceForOtherGpus(context, cell);
   else if (task.to === 'verify' && !replaceProcess(context, { is: 'voluntary' }))
     note(
@@ -134,6 +136,8 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
 
 function failed(context: Context, { to }: Task, phase: Preparing, why: string): void {
   const { now, state } = context;
+  // The cell can still run in its present process.
+  if (to === 'verify' && phase.stage === 'count') return;
   if (to === 'open' && now < phase.giveUpAt) phase.retryAt = now + RETRY_MS;
   else if (to === 'command') reject(context, why);
   else if (to === 'count' && isOnDemand(state.cell!))
@@ -150,8 +154,25 @@ function counted(context: Context, cell: Cell, phase: Preparing, { gpus, why }: 
   phase.borrows = gpus > cell.start.devices.length;
   // Silent or unnumbered requests come from extensions, not from the user, and never get GPUs.
   const isExtension = silent === true || store_history === false;
-  if (phase.borrows && !isExtension) conclude(context, { type: 'yield', gpus, why });
-  else enter(context, phase, 'book');
+  if (!phase.borrows || isExtension) enter(context, phase, 'book');
+  else if (!phase.isRenewed && needsNewProcess(context, cell, gpus)) {
+    phase.isRenewed = true;
+    perform(context, { to: 'verify', cell });
+  } else conclude(context, { type: 'yield', gpus, why });
+}
+
+/**
+ * Whether a cell that has no GPUs yet should get a new process before it asks for them, so that no
+ * GPU stands still during the start. A process cannot get more GPUs than CUDA has started with. One
+ * that has started with several cannot share, and would have its neighbours suspended.
+ */
+function needsNewProcess(context: Context, cell: Cell, gpus: number): boolean {
+  const { ledger, replica } = context;
+  const own = ledger.kept()?.cards.length ?? 0;
+  if (!isOnDemand(cell) || own === 0 || !hasCuda(context) || replica.held() !== '') return false;
+  const wanted = Math.max(gpus, Math.ceil(cell.submit.need.gpuMillis / MILLIS_PER_GPU));
+  const wantsToShare = wanted === 1 && !replica.log().meta?.wholeGpus;
+  return own < wanted || (own > 1 && wantsToShare && ledger.hasSharingNeighbours());
 }
 
 /** Replaces a process that is bound to other GPUs than the cell's, or refuses the cell. */

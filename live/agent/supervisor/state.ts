@@ -122,6 +122,8 @@ export interface Preparing {
   retryAt: number;
   replacements: number;
   isProbed: boolean;
+  /** A new process was tried for the GPUs that the cell is about to ask for. */
+  isRenewed: boolean;
   /** The cell uses variables on the process's GPUs without leasing them. */
   borrows: boolean;
 }

@@ -56,6 +56,12 @@ test('devices are opened before a cell runs and closed when it is decided', asyn
   await world.close();
 });
 
+test("on a new site, a kernel's failed allocations ask for room", async () => {
+  const { world, host } = await guarded();
+  assert.ok(host.python?.canAskForRoom);
+  await world.close();
+});
+
 test('no cell runs in a process that still has all devices, not even a cell without GPUs', async () => {
   let fails = true;
   const { world } = await guarded(0, async () => {

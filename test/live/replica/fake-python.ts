@@ -56,6 +56,7 @@ export class FakePython implements KernelRuntime {
   hungImports: readonly string[] = [];
   readonly #deps: FakePythonDependencies;
   readonly #events: KernelEvents;
+  readonly canAskForRoom: boolean;
   #told = new Map<string, string>();
   #pinned = false;
   #later: (() => void)[] = [];
@@ -64,6 +65,7 @@ export class FakePython implements KernelRuntime {
   constructor(deps: FakePythonDependencies, events: KernelEvents) {
     this.#deps = deps;
     this.#events = events;
+    this.canAskForRoom = events.allocationFailed !== undefined;
   }
 
   async start(): Promise<void> {

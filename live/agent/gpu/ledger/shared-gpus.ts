@@ -169,6 +169,13 @@ export class SharedGpus {
     );
   }
 
+  /** Whether another kernel's cell shares one of the GPUs to which the kernel's process is bound. */
+  hasSharingNeighbours(kernel: string): boolean {
+    const { cards = [] } = this.#gpus.keptBy(kernel) ?? {};
+    const running = cards.flatMap((gpu) => this.#gpus.leasing(gpu));
+    return running.some((other) => other !== kernel && this.leaseOf(other) !== undefined);
+  }
+
   hasActivity(kernel: string): boolean {
     return this.#habits.get(kernel)?.background === 'activity';
   }
