@@ -274,9 +274,9 @@ export interface UserUsage extends Record<QuotaKind, Used> {
   /** disk space beside `stateMb`: closed notebooks' variables, and jobs' logs */
   closedMb?: number;
   jobLogsMb?: number;
-  /** under the policy `fair`: the user's relative share of the GPUs when users compete for them */
+  /** where users take turns: the user's relative share of the GPUs when users compete for them */
   weight: number;
-  /** under the policy `fair`: users with a higher number are served first */
+  /** where users take turns: users with a higher number are served first */
   priority: number;
 }
 

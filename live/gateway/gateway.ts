@@ -544,7 +544,7 @@ export function refuseUnfit({ policy, policyName, hasStore }: GatewayOptions): v
     throw new NbosError(
       'policy-invalid',
       `${policyName} ${what}: it runs in simulations only`,
-      'Choose notebookos, fair, reservation, batch-fcfs or lcp.',
+      'Choose auto, shared, fair, notebookos, reservation, batch-fcfs or lcp.',
     );
   if (policy.container === 'session' || hasStore) return;
   throw new NbosError(

@@ -60,8 +60,8 @@ export function optionsPage(): string {
     'Policies override some defaults. Where `nbos up` without flags uses another value, the row ' +
       'gives both. `nbos config --effective` shows the values of a running gateway.',
     '## For operators',
-    'Most sites need no other options than these. Time slices, weights and priorities need the ' +
-      'policy `fair`, which `auto` chooses on a fixed site.',
+    'Most sites need no other options than these. Time slices, weights and priorities apply ' +
+      'under `shared`, the default on a GPU server, and under `fair`.',
     ...Object.entries(FOR_OPERATORS).flatMap(([heading, names]) => section(heading, names)),
     '## For tuning',
     "`nbos config --all` also lists the internal options, which tune the live system's " +

@@ -41,7 +41,7 @@ export function addJobCommands(program: Program): void {
     {
       ...JOB_FLAGS,
       detach: flag("print the job's id and return at once"),
-      background: flag('use only idle GPUs, and give way to others (needs the policy fair)'),
+      background: flag('use only idle GPUs, and pause whenever somebody else needs them'),
       retries: wholeNumber('retries', [0, 100], 'how often to start again if the host is lost'),
       output: word(
         "file for the notebook with its outputs; {id} is the job's id (default: the notebook itself, or NAME.{id}.ipynb with parameters)",

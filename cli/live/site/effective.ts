@@ -225,7 +225,7 @@ export function warnIfNeverUsed(name: string, value: unknown, warn: Warn): void 
     warn(name, 'has no effect on a live site: only the simulator reads it');
 }
 
-/** Also warns if an option needs `fair` or a state store, which this site lacks. */
+/** Also warns if an option needs fair turns or a state store, which this site lacks. */
 function warnIfUnused(
   name: string,
   value: unknown,
@@ -234,7 +234,7 @@ function warnIfUnused(
 ): void {
   warnIfNeverUsed(name, value, warn);
   if (name in FAIR_SHARE_OPTIONS && config.queueOrder !== 'fair' && !isDefaultOf(name, value))
-    warn(name, 'has no effect without the policy fair');
+    warn(name, 'has no effect unless users take turns, as under the policy shared');
   if (value && name === 'keepAwakeDays' && cluster.elastic !== undefined)
     warn(name, 'has no effect on a site that releases hosts');
   if (value && cluster.store === NONE && ['forgetAfterDays', 'keepDeletedDays'].includes(name))

@@ -39,7 +39,8 @@ export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 
 
 /** An idle kernel accepts a request up to this size even if its user's queue limit is reached. */
 const SMALL_BYTES = 8_192;
-const NEEDS_FAIR_SHARE = 'this cell runs like any other: background cells need the policy fair.';
+const NEEDS_FAIR_SHARE =
+  'this cell runs like any other: background cells need a policy under which users take turns, such as shared.';
 const REUSED_ID =
   'an earlier cell of this session had the same msg_id. Give each client a session id of its own';
 const FIXED = '%gpus has no effect here: a kernel keeps the GPUs that it was started with.';

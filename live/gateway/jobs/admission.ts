@@ -74,8 +74,8 @@ export function refuseUnfit(
   if (job.background && !loop.core.state.isFairShare)
     throw new NbosError(
       'request-invalid',
-      'background jobs need the policy fair, which can suspend them',
-      'Leave --background out, or ask the operator for --policy fair.',
+      'background jobs need a policy that can suspend them',
+      'Leave --background out, or ask the operator for --policy shared.',
     );
   const { most } = quotas.usageOf(user).gpus;
   if (most > 0 && job.gpus > most)

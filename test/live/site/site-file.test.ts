@@ -262,7 +262,7 @@ test('settings without effect, and deleted ones that are remembered, give warnin
   write({ gateway, userWeights: { ann: 2 }, fixed: false, gpusPerUser: 2 });
   assert.equal((await inForce({ config }))().warnings.sort(), [
     'fixed has no effect',
-    'userWeights has no effect without the policy fair',
+    'userWeights has no effect unless users take turns',
   ]);
   write({ gateway: {}, userWeights: {} });
   const remembered = ['gateway.kernelSpec', 'gpusPerUser'].map(
@@ -298,7 +298,7 @@ test('a change that a restart alone would not make effective says so', async () 
   write({ gateway: {}, userWeights: { ann: 2 } });
   assert.equal(report().warnings, [
     'userWeights has changed in the site file',
-    'userWeights has no effect without the policy fair',
+    'userWeights has no effect unless users take turns',
   ]);
 });
 
@@ -343,8 +343,8 @@ test("the manual's site file for a class is valid, and has all that an installat
   const page = readFileSync(join(PROJECT_ROOT, 'docs/operating-jobs.md'), 'utf8');
   const site = JSON.parse(/```json\n(.*?)```/s.exec(page)![1]!);
   write(site);
-  assert.is(readSite(config).gateway.policy, 'fair');
-  assert.equal(site.gateway, { ...newSite().gateway, url: site.gateway.url, policy: 'fair' });
+  assert.is(readSite(config).gateway.policy, undefined);
+  assert.equal(site.gateway, { ...newSite().gateway, url: site.gateway.url });
 });
 
 test('the doctor uses the site file that a data directory remembers', async () => {
