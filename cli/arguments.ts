@@ -53,6 +53,14 @@ export function word(describe: string, more: Options = {}): Options {
   return { type: 'string', requiresArg: true, describe, ...more };
 }
 
+/**
+ * Defines an option that the help shows as a number. It is a string too, whose text yargs leaves
+ * as it is. So a word such as `default` arrives, and an error can quote what was typed.
+ */
+export function numberOrWord(describe: string, more: Options = {}): Options {
+  return word(describe, { number: true, ...more });
+}
+
 /** Defines an option that takes an integer of at least `min`. Other values cause a usage error. */
 export function count(name: string, min: number, describe: string, more: Options = {}): Options {
   return wholeNumber(name, [min, Number.MAX_SAFE_INTEGER], describe, more);
@@ -72,7 +80,7 @@ export function wholeNumber(
 ): Options {
   const from = min > Number.MIN_SAFE_INTEGER ? ` from ${min}` : '';
   const to = max < Number.MAX_SAFE_INTEGER ? ` to ${max}` : '';
-  return word(describe, {
+  return numberOrWord(describe, {
     ...more,
     coerce: once(name, (text) => {
       const value = Number(text);
@@ -86,7 +94,7 @@ export function wholeNumber(
 
 /** An option that takes a finite number that is at least `min`. */
 export function amount(name: string, min: number, describe: string, more: Options = {}): Options {
-  return word(describe, {
+  return numberOrWord(describe, {
     ...more,
     coerce: once(name, (text) => {
       const value = Number(text);

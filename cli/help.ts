@@ -1,20 +1,44 @@
+/** The commands that people need first, in the order in which they meet them. */
+const FIRST = {
+  up: "serve notebooks with this machine's GPUs, and print a link to JupyterLab",
+  install: 'set this machine up as a shared GPU server; run it as root',
+  doctor: 'check this machine and its GPUs',
+  users: 'list, add or remove users',
+  login: "use your lab's server from this machine",
+  status: 'show the GPUs and notebooks',
+  exec: "run code in a notebook's kernel, with its variables",
+  fork: 'copy a notebook together with its variables',
+  run: 'run a script or a notebook as a job',
+  jobs: 'list jobs',
+  logs: 'print the output of a cell or job',
+  demo: 'with --server: simulate a class on one server, without a GPU',
+};
+
+export const SHORT_HELP = [
+  'Usage: nbos <command> [options]',
+  '',
+  ...Object.entries(FIRST).map(([name, summary]) => `  nbos ${name.padEnd(9)} ${summary}`),
+  '',
+  'nbos --help --all lists every command, and nbos COMMAND --help shows its options.',
+].join('\n');
+
 const GROUPS = [
   {
     title: 'For users of notebooks and GPUs',
     commands:
-      'login logout cp kernelspec extension status kernels explain logs output sleep fork forward shell run jobs cancel release secret',
+      'login logout connect cp kernelspec extension status kernels explain exec logs output sleep fork forward shell run jobs cancel release secret',
     example: 'nbos logs train.ipynb --follow',
   },
   {
     title: 'For operators',
     commands:
       'up install uninstall gateway agent invite keys image doctor hosts migrate recover token users quota usage closed backup restore gc fault',
-    example: 'nbos up --policy fair',
+    example: 'nbos up --workspace ~/notebooks',
   },
   {
     title: 'For researchers and planners',
     commands: 'demo trace simulate compare plan experiment report view policy step replay fidelity',
-    example: 'nbos compare --trace results/day --policies culling,notebookos',
+    example: 'nbos compare --trace results/day --policies plain-sharing,auto',
   },
 ];
 

@@ -6,7 +6,7 @@ import { NbosError } from '../core/errors.ts';
 import { lackOfMemory, watchHeap } from '../experiments/run/memory.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
 import { interruption, type Program } from './arguments.ts';
-import { groupedHelp } from './help.ts';
+import { groupedHelp, SHORT_HELP } from './help.ts';
 import { sourceStack } from './source-stack.ts';
 
 const INTERRUPTED = 130;
@@ -225,7 +225,8 @@ const words = process.argv.slice(2);
 const isOffline = OFFLINE.test(words[0] ?? '');
 const heapWatch = isOffline ? watchHeap(giveUp) : undefined;
 try {
-  if (/^(--help|-h|help)$/.test(words.join(' ')))
+  if (/^(--help|-h|help)$/.test(words.join(' '))) process.stdout.write(`${SHORT_HELP}\n`);
+  else if (/^((--help|-h|help) --all|--all (--help|-h))$/.test(words.join(' ')))
     process.stdout.write(`${groupedHelp(await build([]).getHelp())}\n`);
   else await build(words).parseAsync();
   // Report an interruption, except for offline commands such as `simulate`: if one of those returns

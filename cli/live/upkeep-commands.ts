@@ -5,6 +5,7 @@ import {
   addGroup,
   count,
   flag,
+  numberOrWord,
   type OptionTable,
   type Program,
   word,
@@ -109,9 +110,11 @@ function addUserCommands(program: Program): void {
     'quota <name>',
     "set a user's quotas (0: unlimited; default: the general limit)",
     {
-      ...Object.fromEntries(Object.values(QUOTAS).map((each) => [each.flag, word(each.help)])),
-      weight: word('under policy fair: share of the GPUs when all want more (others have 1)'),
-      priority: word('under policy fair: a higher number comes first (others have 0)'),
+      ...Object.fromEntries(
+        Object.values(QUOTAS).map((each) => [each.flag, numberOrWord(each.help)]),
+      ),
+      weight: numberOrWord('share of the GPUs when users take turns (others have 1)'),
+      priority: numberOrWord('a higher number gets its turn first (others have 0)'),
     },
     users('changeQuota'),
     { name: { type: 'string', describe: 'name of the user', demandOption: true } },

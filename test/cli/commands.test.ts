@@ -12,7 +12,7 @@ import { works } from './here.ts';
 import { ended, filesBelow, inFolder, nbos, start, TIRESIAS, works as worksAlone } from './nbos.ts';
 
 test('help lists every command, the version is that of the package', async () => {
-  const help = await works(['--help']);
+  const help = await works(['--help', '--all']);
   for (const name of ['simulate', 'compare', 'trace', 'experiment', 'policy', 'report', 'explain'])
     assert.match(help, new RegExp(`nbos ${name}\\b`));
   const ungrouped = help.split('For everybody:')[1]!.match(/^ {2}nbos \w+/gm);
@@ -20,6 +20,15 @@ test('help lists every command, the version is that of the package', async () =>
   assert.match(await works(['--version']), /^\d+\.\d+\.\d+\n$/);
   assert.match(await works(['trace', '--help']), 'nbos trace synthesize');
   assert.match(await works(['simulate', '--help']), '--gpus-per-host');
+});
+
+test('the first help is a dozen of those commands, and numbers are shown as numbers', async () => {
+  const all = await works(['--help', '--all']);
+  const first = (await works(['--help'])).match(/^ {2}nbos \w+ /gm)!;
+  assert.is(first.length, 12);
+  for (const command of first) assert.match(all, command);
+  assert.match(await works(['run', '--help']), /--retries[^[]+\[number\]/);
+  assert.match(await works(['quota', '--help']), /--weight[^[]+\[number\]/);
 });
 
 test('completion knows commands and options', async () => {

@@ -186,7 +186,7 @@ async function runRentingSite(): Promise<string> {
 }
 
 try {
-  const help = await nbos('--help');
+  const help = await nbos('--help', '--all');
   const [hasUpkeep, hasJobs] = [help.includes('nbos backup'), help.includes('nbos jobs')];
   const hasLab = help.includes('nbos login');
   mkdirSync(join(site, 'workspace'));

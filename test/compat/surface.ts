@@ -26,7 +26,8 @@ export const SLOW_SURFACES: Readonly<Record<string, Surface>> = { 'slow-results'
 
 /** Every command, with its flags. */
 async function commands(build: Build, scratch: string, command = 'nbos'): Promise<string[]> {
-  const help = await build.nbos(`${command} --help`.slice('nbos '.length), scratch);
+  const line = command === 'nbos' ? '--help --all' : `${command.slice('nbos '.length)} --help`;
+  const help = await build.nbos(line, scratch);
   const flags = [...help.matchAll(/^ {2}(?:(-\w), | {4})?(--[\w-]+)/gm)].flatMap(([, ...names]) =>
     names.filter(Boolean).map((name) => `${command} ${name}`),
   );
@@ -154,7 +155,7 @@ async function slowResults(build: Build, scratch: string): Promise<string[]> {
     ...(await jsonFields(build, scratch, 'policy check', './own.mjs')),
   ];
   // The first release has no such command. If this build lacks it, its entries count as gone.
-  if (!(await build.nbos('--help', scratch)).includes('nbos plan')) return entries;
+  if (!(await build.nbos('--help --all', scratch)).includes('nbos plan')) return entries;
   await build.nbos('trace synthesize --sessions 4 --hours 2 --out trace', scratch);
   await build.nbos(`simulate --trace trace ${CLUSTER} --out run`, scratch);
   const plan = '--from run --target delay.p95<10min --seeds 1 --hosts 8';

@@ -79,7 +79,8 @@ test('a new site with real GPUs gets auto, and other sites keep their policy', a
   assert.equal(await policiesAfter('zero', { ...joined, 'min-hosts': 0 }), ['notebookos']);
   const cluster = await describedCluster(REAL, join(folder, 'told'));
   const text = connectText({ url: 'http://127.0.0.1', token: 't', cluster, replicas: 1, data: '' });
-  assert.match(text, 'auto chose shared, as the cluster cannot grow');
+  assert.match(text, '; policy shared;');
+  assert.is(text.match(/http:/g)?.length, 1, 'one link');
 });
 
 test.run();

@@ -1,7 +1,8 @@
-import { autoText } from '../../../core/policies/auto.ts';
 import { counted } from '../../../core/text.ts';
+import { findSystem, runningData } from '../../../live/client/running.ts';
 import { findJupyterLab, pathSecret } from '../../../live/gateway/index.ts';
-import type { ClusterFile, HostOfCluster } from '../options/cluster-file.ts';
+import { type Arguments, printResult } from '../../arguments.ts';
+import { type ClusterFile, type HostOfCluster, readCluster } from '../options/cluster-file.ts';
 import { labPlaces } from '../options/lab-places.ts';
 
 /** The facts about a started gateway that its startup message tells the user. */
@@ -23,42 +24,61 @@ export interface Connectable {
 const GATEWAY_SETTINGS =
   'JUPYTER_GATEWAY_ALLOWED_ENVS=JPY_SESSION_NAME JUPYTER_GATEWAY_RETRY_MAX=1000';
 
-/** The startup message, with the exact commands that connect clients. */
+/** The startup message: a few facts, and one link. */
 export function connectText(system: Connectable): string {
   const { token, cluster, replicas, data, joins = '' } = system;
-  const url = cluster.access?.url?.replace(/\/+$/, '') ?? system.url;
   const { hosts, policy } = cluster;
-  const secret = `${url}/t/${pathSecret(token)}`;
   const joining =
     cluster.site === undefined
       ? `hosts join by nbos agent --join ${joins} --keys ID.keys`
       : 'hosts join by the command that nbos invite prints';
+  const copies =
+    replicas > 1 ? `, ${joins === '' ? '' : 'up to '}${replicas} replicas a kernel` : '';
+  const lab = findJupyterLab(labPlaces(cluster).lab)
+    ? 'Open JupyterLab:'
+    : 'JupyterLab is not installed yet. This page says how:';
   return [
-    `${joins === '' ? hostsText(hosts) : joining}; policy ${policy}, ` +
-      `${joins !== '' && replicas > 1 ? 'up to ' : ''}${counted(replicas, 'replica')} a kernel; data in ${data}`,
+    `${joins === '' ? hostsText(hosts) : joining}; policy ${policy}${copies}; data in ${data}`,
     ...(joins === '' && hosts.some(isSimulated) ? [SIMULATED] : []),
-    ...(cluster.isPolicyAuto && !cluster.elastic?.command ? [`--policy ${autoText(policy)}.`] : []),
     ...trusted(cluster),
     '',
-    findJupyterLab(labPlaces(cluster).lab)
-      ? 'JupyterLab:'
-      : 'JupyterLab, once it is installed (the page says how):',
-    `  ${url}/lab?token=${token}`,
+    lab,
+    `  ${publicUrl(cluster, system.url)}/lab?token=${token}`,
     '',
-    'Your own JupyterLab or Notebook on this machine, with all widgets. Once:',
-    '  npx nbos kernelspec install',
-    '  npx nbos extension install      (optional: GPUs in the toolbar)',
-    'Then start a plain "jupyter lab", and choose the kernel "NotebookOS" for a notebook. papermill,',
-    'nbclient and jupyter console know this kernel as "nbos".',
-    'Or send all kernels of a Jupyter server here (binary widgets such as %matplotlib widget then fail):',
-    `  ${GATEWAY_SETTINGS} JUPYTER_GATEWAY_AUTH_TOKEN=${token} jupyter lab --gateway-url=${url}`,
-    'The same for clients that can send no token (nbclient through a gateway, older servers):',
-    `  ${GATEWAY_SETTINGS} jupyter lab --gateway-url=${secret}`,
-    'Dashboard, and server URL for VS Code ("Existing Jupyter Server") and JupyterLab Desktop:',
-    `  ${url}/?token=${token}`,
-    '',
-    'npx nbos status shows what runs. Ctrl-C ends it.',
+    'nbos connect shows how to use VS Code and other clients. Ctrl-C stops NotebookOS.',
   ].join('\n');
+}
+
+/** `nbos connect`: prints the exact link or command for each kind of client. */
+export function showClients(given: Arguments): void {
+  const system = findSystem();
+  const data = runningData();
+  const { token } = system;
+  const url = publicUrl(data ? readCluster(data) : undefined, system.url.split(',')[0]!);
+  const links = {
+    lab: `${url}/lab?token=${token}`,
+    dashboard: `${url}/?token=${token}`,
+    withoutToken: `${url}/t/${pathSecret(token)}`,
+  };
+  const lines = [
+    'These links hold your token, so treat them like a password.',
+    '',
+    'JupyterLab:',
+    `  ${links.lab}`,
+    'The dashboard. VS Code ("Existing Jupyter Server") and JupyterLab Desktop take the same link:',
+    `  ${links.dashboard}`,
+    'Your own JupyterLab, papermill or nbclient. Run this once, and choose the kernel "NotebookOS":',
+    '  nbos kernelspec install && nbos extension install',
+    'All kernels of a Jupyter server (binary widgets such as %matplotlib widget then fail):',
+    `  ${GATEWAY_SETTINGS} JUPYTER_GATEWAY_AUTH_TOKEN=${token} jupyter lab --gateway-url=${url}`,
+    'The same for a server that can send no token:',
+    `  ${GATEWAY_SETTINGS} jupyter lab --gateway-url=${links.withoutToken}`,
+  ];
+  printResult(given, lines.join('\n'), links);
+}
+
+function publicUrl(cluster: ClusterFile | undefined, local: string): string {
+  return cluster?.access?.url?.replace(/\/+$/, '') ?? local;
 }
 
 const SIMULATED =
