@@ -11,6 +11,7 @@ import {
   word,
 } from '../arguments.ts';
 import { DOCTOR_FLAGS } from './doctor-flags.ts';
+import { addExecCommand, OUTPUT_FLAGS } from './exec/commands.ts';
 import { addInstallCommands } from './install/commands.ts';
 import { addJobCommands, JOB_FLAGS } from './jobs/commands.ts';
 import { addLaptopCommands } from './laptop/commands.ts';
@@ -72,6 +73,7 @@ export function addLiveCommands(program: Program, { writeRun, loadPolicy }: Live
   addInstallCommands(program);
   addInspecting(program);
   addChanging(program);
+  addExecCommand(program);
   addJobCommands(program);
   addKernelspecGroup(program);
   addExtensionGroup(program);
@@ -142,6 +144,13 @@ function addServing(program: Program, load: LoadPolicy): void {
 function addInspecting(program: Program): void {
   addCommand(
     program,
+    'connect',
+    'print the link or command for each Jupyter client, with your token',
+    {},
+    async (given) => (await import('./inspect/connect-text.ts')).showClients(given),
+  );
+  addCommand(
+    program,
     'status',
     'show hosts, GPUs, kernels, replicas and variables that are not replicated',
     { watch: flag('refresh every second, until Ctrl-C') },
@@ -182,6 +191,8 @@ function addInspecting(program: Program): void {
       cells: count('cells', 1, 'number of cells to show', { default: '1' }),
       follow: flag('keep printing until the cell or job ends'),
       tail: count('tail', 0, "begin with this many last lines of a job's log"),
+      id: word('the cell to which nbos exec gave this id, printed as nbos exec prints it'),
+      ...OUTPUT_FLAGS,
     },
     async (given) => (await import('./jobs/actions.ts')).showLogs(given),
     KERNEL,

@@ -300,11 +300,12 @@ const WAYS: readonly Fits[] = [
 ];
 
 /**
- * Finds a kernel by its id, a prefix of its id, its notebook's path or a suffix of that path.
+ * Finds a kernel by its id, a prefix of its id, its notebook's path or a suffix of that path. The
+ * path may begin with `server:`, as for `nbos exec`.
  * @throws NbosError kernel-unknown, also if several match
  */
 export function kernelNamed(kernels: readonly KernelStatus[], word: string): KernelStatus {
-  const named = normalize(word);
+  const named = normalize(word.replace(/^server:/, ''));
   for (const fits of WAYS) {
     const fitting = kernels.filter((kernel) => fits(kernel, named));
     if (fitting.length === 1) return fitting[0]!;

@@ -12,7 +12,7 @@ import { ReceivedMessages } from './received-messages.ts';
 /**
  * Timeout for creating a kernel. The gateway may wait up to a minute for hosts before it answers.
  */
-const CREATE_MS = 90_000;
+export const CREATE_MS = 90_000;
 const HANDSHAKE_MS = 10_000;
 /** With two gateways, a connection whose ping is unanswered this long is closed, to fail over. */
 const PING_MS = 3_000;
@@ -122,6 +122,20 @@ export class RemoteKernel {
     return kernel;
   }
 
+  /** Connects to a kernel that exists. `disconnect` leaves the kernel and its cells as they are. */
+  static async attach(
+    client: AdminClient,
+    id: string,
+    listener: KernelListener,
+  ): Promise<RemoteKernel> {
+    const kernel = new RemoteKernel(client, id, '', { ...listener, spec: '', env: {}, path: '' });
+    await kernel.#connect().catch((error: unknown) => {
+      kernel.disconnect();
+      throw error;
+    });
+    return kernel;
+  }
+
   /** Like `close(true)`, for a kernel that another process has created. */
   static discard(client: AdminClient, id: string, successor: string): Promise<void> {
     return new RemoteKernel(client, id, '', { spec: '', env: {}, path: '', successor }).close(true);
@@ -198,11 +212,15 @@ export class RemoteKernel {
     return this.#end(`/api/kernels/${this.id}?gone`);
   }
 
-  async #end(path: string): Promise<void> {
-    if (this.#closed) return;
+  disconnect(): void {
     this.#closed = true;
     clearTimeout(this.#retry);
     this.#socket?.terminate();
+  }
+
+  async #end(path: string): Promise<void> {
+    if (this.#closed) return;
+    this.disconnect();
     await this.#client.send(path, { method: 'DELETE' }).catch((error: unknown) => {
       if (!(error instanceof NbosError) || error.code !== 'kernel-unknown') throw error;
     });

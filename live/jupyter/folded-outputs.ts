@@ -252,7 +252,7 @@ function sizeOf(fields: Record<string, unknown>): number {
   return Object.entries(fields).reduce((sum, [key, each]) => sum + key.length + lengthOf(each), 0);
 }
 
-function displayIdOf(content: Readonly<Record<string, unknown>>): string {
+export function displayIdOf(content: Readonly<Record<string, unknown>>): string {
   const id = objectOf(content['transient'])['display_id'];
   return typeof id === 'string' ? id : '';
 }

@@ -68,6 +68,16 @@ const JUPYTER: Descriptions = {
     summary: 'One step of a connection to a port of your own kernel',
     body: admin.FORWARD,
   },
+  'POST /nbos/kernels/join': {
+    summary:
+      "The notebook's kernel, even if another client uses it; reopened or started if need be",
+    status: 201,
+    body: kernels.CREATE,
+  },
+  'POST /nbos/kernels/{id}/cells/{message}/interrupt': {
+    summary: 'Interrupt this cell, or withdraw it if it waits behind another',
+    status: 204,
+  },
   'POST /nbos/kernels/{id}/rename': {
     summary: "Set the path of the kernel's notebook",
     status: 204,

@@ -16,7 +16,7 @@ export async function forkNotebook(given: Arguments): Promise<void> {
     throw new NbosError(
       error.code,
       error.message,
-      `${error.hint} If the notebook is closed, open it first.`,
+      `${error.hint} If the notebook is closed, open it first, as with: nbos exec NOTEBOOK pass`,
     );
   });
   const [word, to] = [demandedText(given, 'kernel'), demandedText(given, 'to')];

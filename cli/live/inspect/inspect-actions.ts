@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import type { CellRecord, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
+import type { KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient, kernelNamed } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import {
@@ -15,12 +15,12 @@ import {
   textOf,
 } from '../../arguments.ts';
 import { refuseKnownLoss, untilSafeToStop } from './drain-wait.ts';
+import { isUnfinished, readOutputs } from './kept-outputs.ts';
 import { insertOutputs } from './notebook-file.ts';
 import { outputsText } from './outputs-text.ts';
 import { hostsText, kernelsText, statusText } from './status-text.ts';
 
 const WATCH_MS = 1_000;
-const FOLLOW_MS = 300;
 const CLEAR_SCREEN = '\u001b[2J\u001b[H';
 
 /** A client for the admin API of the running system. */
@@ -101,42 +101,29 @@ export async function showKernels(given: Arguments): Promise<void> {
   printResult(given, kernels.length === 0 ? 'no kernels' : kernelsText(kernels), kernels);
 }
 
-/**
- * `nbos logs KERNEL`: prints the output of the latest cells that started (`--cells`, default 1).
- */
+/** `nbos logs KERNEL`: prints the output of the latest cells that started (`--cells`, default 1). */
 export async function showLogs(given: Arguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
   const known = await client.cells(kernel.id);
-  const wanted = known.filter(({ state }) => state !== 'waiting').slice(-numberOf(given, 'cells')!);
+  const follows = isSet(given, 'follow') && !isSet(given, 'json');
+  // A cell that waits for a GPU is the one to follow, and not the finished cell before it.
+  const next = follows ? known.find(isUnfinished) : undefined;
+  const shown = known.filter((cell) => cell.state !== 'waiting' || cell === next);
+  const wanted = shown.slice(-numberOf(given, 'cells')!);
   if (wanted.length === 0) printNote(given, 'no cell of this kernel has run yet');
   const all: unknown[] = [];
   for (const cell of wanted) {
-    const outputs = await client.outputs(kernel.id, cell.msgId);
-    all.push({ ...cell, outputs });
-    if (!isSet(given, 'json')) process.stdout.write(titled(cell, wanted.length, outputs));
+    if (isSet(given, 'json')) {
+      all.push({ ...cell, outputs: await client.outputs(kernel.id, cell.msgId) });
+      continue;
+    }
+    if (wanted.length > 1) process.stdout.write(`[${cell.count || cell.cell}] ${cell.state}\n`);
+    await readOutputs(client, kernel.id, cell.msgId, {
+      follows: follows && cell === wanted.at(-1),
+      onOutput: (output) => process.stdout.write(outputsText([output])),
+    });
   }
   if (isSet(given, 'json')) printResult(given, '', all);
-  else if (isSet(given, 'follow') && wanted.length > 0)
-    await follow(client, kernel.id, wanted.at(-1)!);
-}
-
-function titled(cell: CellRecord, among: number, outputs: readonly unknown[]): string {
-  const title = among > 1 ? `[${cell.count || cell.cell}] ${cell.state}\n` : '';
-  return title + outputsText(outputs);
-}
-
-/** Prints a running cell's new output until the cell ends. */
-async function follow(client: AdminClient, kernel: string, cell: CellRecord): Promise<void> {
-  let shown = outputsText(await client.outputs(kernel, cell.msgId));
-  while (!interruption.signal.aborted) {
-    const now = (await client.cells(kernel)).find(({ msgId }) => msgId === cell.msgId);
-    const text = outputsText(await client.outputs(kernel, cell.msgId));
-    // Print only the new part, unless the output was cleared or rewritten.
-    process.stdout.write(text.startsWith(shown) ? text.slice(shown.length) : text);
-    shown = text;
-    if (now?.state !== 'running') return;
-    await pause(FOLLOW_MS);
-  }
 }
 
 /** `nbos output`: writes a kernel's cell outputs into the notebook file given by `--into`. */

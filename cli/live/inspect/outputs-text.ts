@@ -27,11 +27,11 @@ function bundleText(data: Record<string, unknown>): string {
 }
 
 /** nbformat keeps text whole or as a list of lines. */
-function textOf(value: unknown): string {
+export function textOf(value: unknown): string {
   if (Array.isArray(value)) return value.map(String).join('');
   return typeof value === 'string' ? value : '';
 }
 
-function ended(text: string): string {
+export function ended(text: string): string {
   return text.endsWith('\n') ? text : `${text}\n`;
 }

@@ -170,6 +170,9 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
 
 /** `nbos logs`: the log of a job, or else the output of a kernel's cells. */
 export async function showLogs(given: Arguments): Promise<void> {
+  if (given['id'] !== undefined) return (await import('../exec/actions.ts')).showCell(given);
+  if (given['full'] !== undefined || given['out'] !== undefined)
+    throw new NbosError('usage', '--full and --out need --id', 'Other logs are never shortened.');
   const word = demandedText(given, 'kernel');
   const client = new AdminClient(findSystem());
   const isId = JOB_ID.test(word) && (await client.json(pathOf(word)).catch(() => false));

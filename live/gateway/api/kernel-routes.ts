@@ -67,6 +67,28 @@ export interface KernelParts {
 /** /api/kernels: what a Jupyter server in gateway mode and direct clients use. */
 export function kernelRoutes({ service, workspace, limits, takesWork }: KernelParts): Route[] {
   const own = (context: ApiContext): string => ownKernel(service, context).id;
+  const create = async (context: ApiContext, isGuest: boolean): Promise<Response> => {
+    const wanted = await readJson(context, CREATE, limits.bodyBytes);
+    takesWork();
+    const spec = wanted.name || (await service.specs()).default;
+    const { [NOTEBOOK]: notebook = '', ...env } = wanted.env ?? {};
+    const about = {
+      spec,
+      user: context.get('user'),
+      env,
+      kernel: wanted.kernel_id ?? undefined,
+      successor: wanted.successor,
+      notebook: wanted.notebook,
+      isTemporary: wanted.temporary,
+      isGuest,
+    };
+    const path = wanted.path || pathInside(notebook, workspace.folder);
+    const session = { path, name: '', type: '', id: '' };
+    const model = await kernelFor(clientGone(context), limits.createMs, (signal) =>
+      service.create({ ...about, ...session, signal }),
+    );
+    return context.json(model, 201, { location: `/api/kernels/${model.id}` });
+  };
   return [
     {
       method: 'GET',
@@ -80,28 +102,9 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
     {
       method: 'POST',
       path: '/api/kernels',
-      handle: async (context) => {
-        const wanted = await readJson(context, CREATE, limits.bodyBytes);
-        takesWork();
-        const spec = wanted.name || (await service.specs()).default;
-        const { [NOTEBOOK]: notebook = '', ...env } = wanted.env ?? {};
-        const about = {
-          spec,
-          user: context.get('user'),
-          env,
-          kernel: wanted.kernel_id ?? undefined,
-          successor: wanted.successor,
-          notebook: wanted.notebook,
-          isTemporary: wanted.temporary,
-        };
-        const path = wanted.path || pathInside(notebook, workspace.folder);
-        const session = { path, name: '', type: '', id: '' };
-        const model = await kernelFor(clientGone(context), limits.createMs, (signal) =>
-          service.create({ ...about, ...session, signal }),
-        );
-        return context.json(model, 201, { location: `/api/kernels/${model.id}` });
-      },
+      handle: (context) => create(context, false),
     },
+    { method: 'POST', path: '/nbos/kernels/join', handle: (context) => create(context, true) },
     {
       method: 'GET',
       path: '/api/kernels/:id',
@@ -143,6 +146,14 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       path: '/api/kernels/:id/interrupt',
       handle: async (context) => {
         await service.interrupt(own(context), context.req.query('may_shut_down') !== undefined);
+        return context.body(null, 204);
+      },
+    },
+    {
+      method: 'POST',
+      path: '/nbos/kernels/:id/cells/:message/interrupt',
+      handle: (context) => {
+        service.interruptCell(own(context), context.req.param('message') ?? '');
         return context.body(null, 204);
       },
     },

@@ -37,7 +37,7 @@ import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
 import type { SavedFirst } from './saved-first.ts';
 import { SharingTerms } from './sharing-terms.ts';
-import { abortOf, type CellEffect, type CellEvent, step } from './step.ts';
+import { abortOf, type CellEffect, type CellEvent, INTERRUPTED, step } from './step.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 import type { WaitNotices } from './wait-notices.ts';
 
@@ -515,10 +515,20 @@ export class Cells {
     if (cell !== undefined) this.step(kernel, cell, { kind: 'interrupted' });
   }
 
-  /** Withdraws all cells that have not started. */
-  withdraw(kernel: LiveKernel, { first, behind, message }: QueueEnding): void {
+  /** As `interrupt`, but a cell that waits behind another is withdrawn, and the other continues. */
+  interruptOnly(kernel: LiveKernel, cell: Cell): void {
+    if (cell === kernel.cells.values().next().value) this.interrupt(kernel);
+    else if (isUnstarted(cell) && cell.ticket === 0) this.withdraw(kernel, INTERRUPTED, [cell]);
+    else this.step(kernel, cell, { kind: 'interrupted' });
+  }
+
+  /** Withdraws cells that have not started, by default all. */
+  withdraw(
+    kernel: LiveKernel,
+    { first, behind, message }: QueueEnding,
+    waiting = kernel.waiting(),
+  ): void {
     const hasLog = this.#hasLog(kernel);
-    const waiting = kernel.waiting();
     this.#stepAll(kernel, waiting, (cell) => {
       const reason = cell === waiting[0] ? first : behind;
       // A cell that the absent log has not accepted need not wait for that log to end it.

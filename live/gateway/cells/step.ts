@@ -128,7 +128,7 @@ const STOPPED: CellEffect = {
   behind: 'stop-on-error',
   message: 'a cell before it failed',
 };
-const INTERRUPTED: CellEffect = {
+export const INTERRUPTED: CellEffect & QueueEnding = {
   kind: 'stop-queue',
   first: 'interrupted',
   behind: 'stop-on-error',

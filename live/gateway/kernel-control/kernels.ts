@@ -29,6 +29,7 @@ import { needOfGpus } from '../kernels/request.ts';
 import {
   formerKernels,
   isUnused,
+  kernelToJoin,
   kernelToReopen,
   noteReopened,
   retainedBeyond,
@@ -128,11 +129,16 @@ export class Kernels implements KernelService {
       ...(await this.#metaOf(request, place)),
       ...file,
       ...this.#inheritances.get(heir),
+      ...(request.isGuest && { detachedAt: Date.now() }),
     };
     this.#inheritances.delete(heir);
     if (table.get(meta.kernel) !== undefined || table.wasRemoved(meta.kernel))
       throw new NbosError('kernel-exists', `Kernel already exists: ${meta.kernel}`);
-    const known = notebook && !request.kernel ? kernelToReopen(table, meta, notebook) : undefined;
+    if (request.isGuest && notebook === undefined)
+      throw new NbosError('file-not-found', `the server has no notebook ${request.path} of yours`);
+    const find = request.isGuest ? kernelToJoin : kernelToReopen;
+    const known = notebook && !request.kernel ? find(table, meta, notebook) : undefined;
+    if (request.isGuest && known?.isRetained === false) return this.#join(known, meta);
     if (known !== undefined) return this.#reopen(known, meta, request.user, guess);
     const told = { kind: guess ? 'guessed-folder' : 'folder', text: guess || notice } as const;
     return this.#model(await this.#start(meta, told, request));
@@ -244,6 +250,18 @@ export class Kernels implements KernelService {
     return kernel;
   }
 
+  /** Admits a guest. A kernel that no client has is detached, so that its notebook can reopen it. */
+  async #join(kernel: LiveKernel, { detachedAt = 0, file = '' }: KernelMeta): Promise<KernelModel> {
+    const isOwnerless = isUnused(kernel) && kernel.meta.jupyterSession === '';
+    kernel.activity.used(Date.now());
+    if (isOwnerless && !kernel.isDetached) {
+      kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
+      const fields = { detachedAt, file: kernel.meta.file || file };
+      await this.#note(kernel, { kind: 'annotated', fields });
+    }
+    return this.#model(kernel);
+  }
+
   /**
    * Gives an existing kernel back to its notebook. Reserves the kernel before the first await, so
    * that only one of two concurrent clients gets it.
@@ -257,10 +275,10 @@ export class Kernels implements KernelService {
     if (kernel.isRetained) this.#options.quotas.admit(kernel.meta);
     kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     kernel.activity.used(Date.now());
-    const { path, name, sessionType, jupyterSession, file = '' } = wanted;
+    const { path, name, sessionType, jupyterSession, file = '', detachedAt = 0 } = wanted;
     noteReopened(kernel, file, path);
     if (guess !== '') kernel.notices.add({ kind: 'guessed-folder', text: guess });
-    const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt: 0 };
+    const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt };
     await this.#note(kernel, { kind: 'annotated', fields });
     await this.#follow(kernel, wanted, user);
     if (kernel.meta.cwd !== wanted.cwd)
@@ -522,6 +540,12 @@ export class Kernels implements KernelService {
       const hasLeft = !links.some(({ open }) => open);
       if (!hasLeft && kernel.cells.has(first!)) cells.interrupt(kernel);
     }, SHUTDOWN_FOLLOWS_MS).unref();
+  }
+
+  interruptCell(id: string, msgId: string): void {
+    const kernel = this.#known(id);
+    const cell = [...kernel.cells.values()].find(({ submit }) => submit.msgId === msgId);
+    if (cell !== undefined) this.#options.cells.interruptOnly(kernel, cell);
   }
 
   /**

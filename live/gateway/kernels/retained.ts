@@ -29,6 +29,32 @@ export function kernelToReopen(
     )[0];
 }
 
+/** The kernel that a guest shares with the notebook's clients, whatever its kernelspec and GPUs. */
+export function kernelToJoin(
+  table: KernelTable,
+  wanted: KernelMeta,
+  notebook: Notebook,
+): LiveKernel | undefined {
+  const isConnected = ({ audience }: LiveKernel): boolean => audience.links.size > 0;
+  const fits = (kernel: LiveKernel): boolean => {
+    const { spec, need, file } = kernel.meta;
+    // A guest's notebook often stays blank, so only file ids show that it replaced another.
+    const mayBeNew = kernel.isRetained || (!isConnected(kernel) && !!file && !!notebook.file);
+    const seen = { ...notebook, isBlank: notebook.isBlank && mayBeNew };
+    return !kernel.isOver && isSameNotebook(kernel.meta, { ...wanted, spec, need }, seen);
+  };
+  const isProven = ({ meta }: LiveKernel): boolean => meta.file === notebook.file;
+  return [...table]
+    .filter(fits)
+    .sort(
+      (a, b) =>
+        Number(isConnected(b)) - Number(isConnected(a)) ||
+        Number(isProven(b)) - Number(isProven(a)) ||
+        Number(a.isRetained) - Number(b.isRetained) ||
+        b.activity.lastActivityMs - a.activity.lastActivityMs,
+    )[0];
+}
+
 /**
  * Whether a notebook may reopen the kernel. Not if a client uses the kernel, or can find it by the
  * path of its Jupyter session. That path is outdated if the notebook's file was moved, as by `mv`.

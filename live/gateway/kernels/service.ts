@@ -27,6 +27,8 @@ export interface KernelService {
    * before each shutdown.
    */
   interrupt(kernel: string, mayShutDown?: boolean): Promise<void>;
+  /** Interrupts one cell if it runs, or withdraws it if it waits. An earlier cell continues. */
+  interruptCell(kernel: string, msgId: string): void;
   restart(kernel: string): Promise<KernelModel>;
   /** Stores the path, name and type of the kernel's Jupyter session, as `user` asks. */
   annotate(kernel: string, session: SessionFields, user?: User): Promise<void>;
@@ -93,6 +95,11 @@ export interface CreateKernel extends SessionFields {
   successor?: string | undefined;
   /** the notebook as the client sees it, which counts if the gateway cannot see the file */
   notebook?: Notebook | undefined;
+  /**
+   * The client is a guest, such as `nbos exec`. It gets the notebook's kernel even while another
+   * client uses that, and never keeps the kernel from the notebook's next client.
+   */
+  isGuest?: boolean;
   /** the client needs the kernel for a moment, so it displaces no retained kernel */
   isTemporary?: boolean | undefined;
   /** the kernel of a job: it has one replica and no notebook, and `create` does not await it */

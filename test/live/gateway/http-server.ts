@@ -89,6 +89,10 @@ export class FakeKernels implements KernelService {
     return this.remove(kernel);
   }
 
+  interruptCell(kernel: string, msgId: string): void {
+    this.calls.push(`interrupt ${kernel} ${msgId}`);
+  }
+
   async interrupt(kernel: string): Promise<void> {
     this.calls.push(`interrupt ${kernel}`);
   }

@@ -202,9 +202,11 @@ function isInterruptedFork({ kernel, view }: Context): boolean {
  * Whether to shut down an idle kernel whose client left while cells were unfinished. That is due
  * after `keepDetachedMs`, or at once if the policy reserves GPUs for idle kernels.
  */
-function isAbandoned({ kernel, view, dateMs }: Context): boolean {
+function isAbandoned({ kernel, view, dateMs, now }: Context): boolean {
   if (!kernel.isDetached || kernel.isNeeded || kernel.audience.links.size > 0) return false;
   if (kernel.meta.jupyterSession !== '' || kernel.life.minority !== undefined) return false;
+  // A guest that has asked for the kernel is about to connect.
+  if (kernel.activity.claimedUntil > now) return false;
   const usedMs = Math.max(
     kernel.activity.lastActivityMs,
     kernel.activity.lastOpenMs,

@@ -1,0 +1,117 @@
+import { stripVTControlCharacters } from 'node:util';
+import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
+import { type Arguments, isSet, textOf as optionOf, printNote } from '../../arguments.ts';
+import { ended, outputsText, textOf } from '../inspect/outputs-text.ts';
+import { OutputFolder } from './output-folder.ts';
+import { ShortenedText } from './shortened-text.ts';
+
+type Stream = 'stdout' | 'stderr';
+type Bundle = Record<string, unknown>;
+
+/** File endings by MIME type, best first. Jupyter sends all but the last two in base64. */
+const PICTURES = {
+  'image/png': 'png',
+  'image/jpeg': 'jpg',
+  'image/gif': 'gif',
+  'image/webp': 'webp',
+  'application/pdf': 'pdf',
+  'image/svg+xml': 'svg',
+  'application/vnd.plotly.v1+json': 'plotly.json',
+};
+/** The text of an object that only a richer type describes, as in <IPython.core.display.HTML object>. */
+const PLACEHOLDER = /^<IPython\.[\w.]+ object>$/;
+
+/** `error.value` is a summary; stderr has the whole message. */
+const MAX_VALUE_CHARS = 1_000;
+
+/** What `--json` reports of a cell's outputs. The texts are those that would be printed. */
+export interface Printed extends Record<Stream, string> {
+  error: { name: string; value: string } | null;
+  /** images, in the order in which the cell showed them */
+  files: string[];
+  /** the files with the whole text of the streams that were shortened */
+  shortened: Partial<Record<Stream, string | undefined>>;
+}
+
+/** Prints a cell's outputs: text on stdout, errors on stderr, and images as paths of files. */
+export class CellPrinter {
+  readonly #given: Arguments;
+  readonly #folder: OutputFolder;
+  readonly #shortened: Partial<Record<Stream, ShortenedText>> = {};
+  readonly #printed: Printed = { stdout: '', stderr: '', error: null, files: [], shortened: {} };
+
+  constructor(given: Arguments, cell: string) {
+    this.#given = given;
+    this.#folder = new OutputFolder(optionOf(given, 'out'), cell, (text) => this.note(text));
+    for (const stream of ['stdout', 'stderr'] as const)
+      if (!isSet(given, 'full') && !this.#isTerminal(stream))
+        this.#shortened[stream] = new ShortenedText(`${stream}.txt`, this.#folder, (text) =>
+          this.#print(stream, text),
+        );
+  }
+
+  get hasError(): boolean {
+    return this.#printed.error !== null;
+  }
+
+  note(text: string): void {
+    printNote(this.#given, text.startsWith('NotebookOS') ? text : `NotebookOS: ${text}`);
+  }
+
+  add(output: NotebookOutput): void {
+    if (output.output_type === 'stream')
+      this.#write(output.name === 'stderr' ? 'stderr' : 'stdout', output.text);
+    else if (output.output_type === 'error') {
+      this.#printed.error = { name: output.ename, value: output.evalue.slice(0, MAX_VALUE_CHARS) };
+      this.#writeColoured('stderr', outputsText([output]));
+    } else this.#writeColoured('stdout', this.#displayed(output.data));
+  }
+
+  close(): Printed {
+    for (const stream of ['stdout', 'stderr'] as const) {
+      this.#shortened[stream]?.close();
+      this.#printed.shortened[stream] = this.#shortened[stream]?.file;
+    }
+    return this.#printed;
+  }
+
+  #displayed(data: Bundle): string {
+    const picture = Object.entries(PICTURES).find(([type]) => type in data);
+    if (picture !== undefined) return this.#saved(data[picture[0]], picture[1]);
+    const plain = textOf(data['text/plain']);
+    const richer = data['text/markdown'] ?? data['text/html'] ?? data['text/latex'];
+    if (richer !== undefined && (plain === '' || PLACEHOLDER.test(plain)))
+      return ended(textOf(richer));
+    return outputsText([{ output_type: 'display_data', data }]);
+  }
+
+  #saved(value: unknown, ending: string): string {
+    const { files } = this.#printed;
+    const text = ending.endsWith('json') ? JSON.stringify(value) : textOf(value);
+    const isText = ending === 'svg' || ending.endsWith('json');
+    const name = `${files.length + 1}.${ending}`;
+    const path = this.#folder.write(name, isText ? text : Buffer.from(text, 'base64'));
+    if (path !== undefined) files.push(path);
+    return `[image: ${path ?? 'not saved'}]\n`;
+  }
+
+  /** IPython colours tracebacks and help, whoever reads them. */
+  #writeColoured(stream: Stream, text: string): void {
+    this.#write(stream, this.#isTerminal(stream) ? text : stripVTControlCharacters(text));
+  }
+
+  #write(stream: Stream, text: string): void {
+    const shortened = this.#shortened[stream];
+    if (shortened === undefined) this.#print(stream, text);
+    else shortened.write(text);
+  }
+
+  #print(stream: Stream, text: string): void {
+    if (isSet(this.#given, 'json')) this.#printed[stream] += text;
+    else process[stream].write(text);
+  }
+
+  #isTerminal(stream: Stream): boolean {
+    return process[stream].isTTY === true && !isSet(this.#given, 'json');
+  }
+}

@@ -1,0 +1,38 @@
+import {
+  addCommand,
+  duration,
+  flag,
+  type OptionTable,
+  type Program,
+  word,
+} from '../../arguments.ts';
+
+/** Flags of `nbos exec` and `nbos logs --id`. */
+export const OUTPUT_FLAGS: OptionTable = {
+  full: flag('do not shorten long output; a terminal always gets all of it'),
+  out: word('folder for images and long output (default: ~/.local/state/nbos/outputs)'),
+};
+
+export function addExecCommand(program: Program): void {
+  addCommand(
+    program,
+    'exec <notebook> [code]',
+    "run code in a notebook's kernel, with its variables",
+    {
+      create: flag('make an empty notebook if the file does not exist'),
+      wait: duration('wait', 'return after this time with exit code 75, while the cell continues'),
+      detach: flag('return at once, while the cell continues'),
+      interrupt: flag("run no code, and interrupt the kernel's running cell"),
+      ...OUTPUT_FLAGS,
+    },
+    async (given) => (await import('./actions.ts')).execCode(given),
+    {
+      notebook: {
+        type: 'string',
+        describe: 'an .ipynb file here, server:PATH for one on the server, or the id of a kernel',
+        demandOption: true,
+      },
+      code: { type: 'string', describe: 'the code of one cell (default: standard input)' },
+    },
+  );
+}

@@ -1,0 +1,131 @@
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, posix, resolve } from 'node:path';
+import { NbosError } from '../../../core/errors.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { HttpFailure } from '../../../live/client/failures.ts';
+import { CREATE_MS } from '../../../live/client/remote-kernel.ts';
+import { notebookAt } from '../../../live/files/notebook-identity.ts';
+import { unwritable } from '../../../traces/files/output.ts';
+
+const REMOTE = 'server:';
+const MIN_ID_CHARS = 4;
+const EMPTY_NOTEBOOK = { cells: [], metadata: {}, nbformat: 4, nbformat_minor: 5 };
+
+interface Content {
+  metadata?: { kernelspec?: { name?: unknown } };
+}
+
+/** How the gateway finds a notebook, and the kernelspec that the notebook names. */
+interface Place {
+  request: object;
+  content: Content | undefined;
+}
+
+interface Wish {
+  mayCreate: boolean;
+  onNote(text: string): void;
+}
+
+/**
+ * The id of the caller's kernel for a notebook, which the gateway starts if there is none. Unlike
+ * other commands, this takes no suffix of a path: code must never run in a namesake's kernel.
+ */
+export async function kernelOf(client: AdminClient, name: string, wish: Wish): Promise<string> {
+  if (!name.endsWith('.ipynb')) return ownKernelWithId(client, name);
+  const { request, content } = name.startsWith(REMOTE)
+    ? await placeOnServer(client, name.slice(REMOTE.length), wish)
+    : await placeHere(name, wish);
+  const join = (spec: string) =>
+    client.json<{ id: string; name: string }>('/nbos/kernels/join', {
+      method: 'POST',
+      body: { ...request, name: spec },
+      timeoutMs: CREATE_MS,
+    });
+  const named = content?.metadata?.kernelspec?.name;
+  // Notebooks that were saved on a laptop name its default kernelspec, or our relay.
+  const spec = typeof named === 'string' && named !== 'nbos' ? named : '';
+  try {
+    return (await join(spec)).id;
+  } catch (error) {
+    if (!(error instanceof NbosError)) throw error;
+    // A gateway without the route takes its last word for the id of a kernel.
+    if (error.code === 'kernel-unknown') throw tooOld(client);
+    if (error.code !== 'spec-unknown') throw error;
+  }
+  const kernel = await join('');
+  if (spec !== 'python3')
+    wish.onNote(`the server has no kernelspec ${spec}, so ${name} runs in ${kernel.name}.`);
+  return kernel.id;
+}
+
+/** Administrators see everybody's kernels, and must not run code in another's by a slip. */
+async function ownKernelWithId(client: AdminClient, start: string): Promise<string> {
+  const { identity } = await client.json<{ identity: { username: string } }>('/api/me');
+  const found = (await client.status()).kernels.filter(
+    ({ id, user, job }) => user === identity.username && !job && id.startsWith(start),
+  );
+  if (found.length === 1 && start.length >= MIN_ID_CHARS) return found[0]!.id;
+  throw new NbosError(
+    'kernel-unknown',
+    `"${start}" is neither an .ipynb file nor the id of one kernel of yours`,
+    'For example: nbos exec train.ipynb "print(1)". nbos kernels lists the ids.',
+  );
+}
+
+async function placeHere(name: string, { mayCreate }: Wish): Promise<Place> {
+  const path = resolve(name);
+  if (mayCreate && !existsSync(path))
+    try {
+      writeFileSync(path, `${JSON.stringify(EMPTY_NOTEBOOK, null, 1)}\n`, { flag: 'wx' });
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw unwritable(path, error);
+    }
+  const notebook = await notebookAt(path);
+  if (notebook === undefined)
+    throw new NbosError(
+      'file-not-found',
+      `${name}: no such notebook`,
+      `--create makes it. For a notebook on the server, write ${REMOTE}USER/${posix.basename(name)}.`,
+    );
+  const env = { JPY_SESSION_NAME: path, KERNEL_WORKING_DIR: dirname(path) };
+  return { request: { env, notebook }, content: contentOf(path) };
+}
+
+function contentOf(path: string): Content | undefined {
+  try {
+    return JSON.parse(readFileSync(path, 'utf8')) as Content;
+  } catch {
+    // The kernel's variables are of use even if the file is damaged, or is being saved.
+    return undefined;
+  }
+}
+
+async function placeOnServer(client: AdminClient, name: string, wish: Wish): Promise<Place> {
+  const path = posix.normalize(name).replace(/^\/+/, '');
+  const url = `/api/contents/${path.split('/').map(encodeURIComponent).join('/')}`;
+  try {
+    const { content } = await client.json<{ content: Content }>(url);
+    return { request: { path }, content };
+  } catch (error) {
+    if (!(error instanceof HttpFailure)) throw error;
+    // A damaged or very large file does not open, but may have a kernel.
+    if (error.httpStatus !== 404) return { request: { path }, content: undefined };
+  }
+  if (!wish.mayCreate)
+    throw new NbosError(
+      'file-not-found',
+      `the server has no notebook ${path}`,
+      'Give its path as JupyterLab shows it, or add --create.',
+    );
+  await client.send(url, { method: 'PUT', body: { type: 'notebook', content: EMPTY_NOTEBOOK } });
+  return { request: { path }, content: undefined };
+}
+
+function tooOld({ url }: AdminClient): NbosError {
+  const message = `the gateway at ${url} is too old for nbos exec`;
+  return new NbosError(
+    'request-refused',
+    message,
+    'Ask its operator to upgrade to 0.7.0 or later.',
+  );
+}

@@ -1,0 +1,133 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import type { CellRecord } from '../../../live/api/admin-types.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
+import { parseObject, readField } from '../../../live/jupyter/fields.ts';
+import { displayIdOf, type NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
+import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import type { JupyterMessage } from '../../../live/jupyter/message.ts';
+import { textOf } from '../inspect/outputs-text.ts';
+import type { CellPrinter } from './cell-printer.ts';
+
+/** How long the gateway may take to list a cell that was sent to it. */
+const MAX_ARRIVAL_MS = 20_000;
+const POLL_MS = 50;
+/** Displays that are updated beyond this number are printed at each update, not once at the end. */
+const MAX_UPDATED = 100;
+/** The display ids of the gateway's own notices under a cell begin so. */
+const NOTICE_ID = 'nbos-';
+const OUTPUTS = new Set(['stream', 'display_data', 'execute_result', 'error']);
+
+export type Outcome = Pick<CellRecord, 'state' | 'count'>;
+
+/** One cell that `nbos exec` runs. Other clients' cells on the same kernel are ignored. */
+export class SentCell {
+  readonly #client: AdminClient;
+  readonly #kernel: string;
+  readonly #id: string;
+  readonly #printer: CellPrinter;
+  /** the latest content of each display that was updated, by display id */
+  readonly #updated = new Map<string, NotebookOutput>();
+  #noticeLines: string[] = [];
+  #reply: Record<string, unknown> | undefined;
+  #isIdle = false;
+  #finish: (outcome: Outcome) => void = () => undefined;
+
+  constructor(client: AdminClient, kernel: string, id: string, printer: CellPrinter) {
+    this.#client = client;
+    this.#kernel = kernel;
+    this.#id = id;
+    this.#printer = printer;
+  }
+
+  /** Runs the code until it ends, or until `leaving` resolves. The cell then continues. */
+  async run(code: string, leaving: Promise<unknown>): Promise<Outcome> {
+    let onLost: (error: NbosError) => void = () => undefined;
+    const ended = new Promise<Outcome>((resolve, reject) => {
+      this.#finish = resolve;
+      onLost = reject;
+    });
+    // A refused connection rejects `attach` too, which reports the error.
+    ended.catch(() => undefined);
+    const kernel = await RemoteKernel.attach(this.#client, this.#kernel, {
+      onMessage: (_channel, message, header) => this.#take(header.msg_type, message),
+      onLost,
+    });
+    try {
+      const header = { ...newHeader('execute_request', kernel.session), msg_id: this.#id };
+      // A failure of this cell must not cancel the cells that JupyterLab has queued behind it.
+      const content = { code, silent: false, allow_stdin: false, stop_on_error: false };
+      kernel.send('shell', messageOf({ header, metadata: { nbos: { notices: true } }, content }));
+      const outcome = await Promise.race([ended, leaving.then(() => undefined)]);
+      if (outcome !== undefined) return outcome;
+      const cell = await this.#arrived();
+      return cell.state === 'waiting' || cell.state === 'running' ? cell : await ended;
+    } finally {
+      kernel.disconnect();
+      for (const output of this.#updated.values()) this.#printer.add(output);
+    }
+  }
+
+  /** Interrupts this cell, or withdraws it if it waits. Another client's cell continues. */
+  async interrupt(): Promise<void> {
+    await this.#arrived();
+    const path = `/nbos/kernels/${this.#kernel}/cells/${this.#id}/interrupt`;
+    await this.#client.send(path, { method: 'POST' });
+  }
+
+  async #arrived(): Promise<CellRecord> {
+    const deadline = performance.now() + MAX_ARRIVAL_MS;
+    while (performance.now() < deadline) {
+      const cell = (await this.#client.cells(this.#kernel)).find(({ msgId }) => msgId === this.#id);
+      if (cell !== undefined) return cell;
+      // The gateway answers a cell that it refuses without listing it.
+      if (this.#reply !== undefined) return { cell: 0, msgId: this.#id, count: 0, state: 'error' };
+      await sleep(POLL_MS);
+    }
+    const hint = 'It may still run: check with nbos logs.';
+    throw new NbosError('gateway-unreachable', 'the gateway has not confirmed the cell', hint);
+  }
+
+  #take(type: string, message: JupyterMessage): void {
+    if (readField(message.parent, 'msg_id') !== this.#id) return;
+    const content = parseObject(message.content);
+    if (content === undefined) this.#printer.note('an output was too large to be read.');
+    else if (type === 'execute_reply') this.#reply = content;
+    else if (type === 'status') this.#isIdle ||= content['execution_state'] === 'idle';
+    else if (displayIdOf(content).startsWith(NOTICE_ID))
+      this.#showNotice(textOf(Object(content['data'])['text/plain']));
+    else this.#show(type, content);
+    if (this.#reply !== undefined && this.#isIdle) this.#conclude(this.#reply);
+  }
+
+  #show(type: string, content: Record<string, unknown>): void {
+    const isUpdate = type === 'update_display_data';
+    if (!isUpdate && !OUTPUTS.has(type)) return;
+    const output = { ...content, output_type: isUpdate ? 'display_data' : type } as NotebookOutput;
+    const display = displayIdOf(content);
+    const isHeld = isUpdate && (this.#updated.has(display) || this.#updated.size < MAX_UPDATED);
+    if (isHeld) this.#updated.set(display, output);
+    else this.#printer.add(output);
+  }
+
+  /** The gateway rewrites its notice often. A line is not shown again for a new time or detail. */
+  #showNotice(text: string): void {
+    const lines = text.split('\n').filter((line) => line !== '');
+    const wordsOf = (line: string): string => line.replace(/[\d.]+ ?(s|min|h)\b| \(.*\)/g, '');
+    for (const line of lines)
+      if (!this.#noticeLines.includes(wordsOf(line))) this.#printer.note(line);
+    this.#noticeLines = lines.map(wordsOf);
+  }
+
+  #conclude(reply: Record<string, unknown>): void {
+    const { status, execution_count: count, payload } = reply;
+    const state = status === 'ok' || status === 'error' ? status : 'aborted';
+    if (state === 'error' && !this.#printer.hasError) this.#show('error', reply);
+    // IPython returns the help for `name?` in the reply.
+    for (const { source, data } of Array.isArray(payload) ? payload : [])
+      if (source === 'page') this.#show('display_data', { data });
+    this.#reply = undefined;
+    this.#finish({ state, count: typeof count === 'number' ? count : 0 });
+  }
+}
