@@ -18,11 +18,12 @@ from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
 from ..library_tables import namespace_of
 from ..namespace.units import is_output
-from ..naming import is_of_package, is_users_module, type_name
+from ..naming import class_name, is_of_package, is_users_module, type_name
 from ..support import ABSENT, adapter
 from ..tested_libraries import TESTED
 from .ambient import AMBIENT
 from .module_variables import OwnModules
+from .own_modules import OWN_VALUES, OwnValues, variable_name
 from .recorded import REGISTRY
 from .world import listed
 
@@ -93,6 +94,14 @@ def opaque_variables() -> dict[str, str]:
     return {name: classes[0] for name, classes in found.items() if classes}
 
 
+def opaque_in_modules() -> list[str]:
+    """The variables of the user's modules that hold an object of such a library."""
+    packages = Untested.used.intersection(package for package, _ in REGISTRY.opaque[OWN_VALUES])
+    return [f'`{variable_name(key)}` ({class_name(type(value))})'
+            for key, value in OwnValues.take().items()
+            if packages & untested_packages(modules_of(value, MOST_DEPTH))]
+
+
 def untested_libraries() -> list[str]:
     """The untested libraries that the kernel has used up to its last record, in any process."""
     return sorted(Untested.used)
@@ -102,7 +111,8 @@ def take_caveat_notes() -> list[str]:
     """Returns notes for the starting cell about newly loaded variables that may be incomplete."""
     records = filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded))
     loaded = {name for record in records for _, name in record.roots}
-    opaque = [f'`{name}` ({cls})' for name, cls in opaque_variables().items() if name in loaded]
+    opaque = [each for name, cls in opaque_variables().items() if name in loaded
+              for each in name == OWN_VALUES and opaque_in_modules() or [f'`{name}` ({cls})']]
     graphs = [f'`{name}`' for name in Caveats.with_graphs if name in loaded]
     return [note % listed(names, ', ') for note, names in ((NOTE, opaque), (WITHOUT_GRAPH, graphs))
             if names]
