@@ -11,7 +11,7 @@ import dis
 from collections.abc import Iterable, Iterator
 from functools import lru_cache, partial
 from types import CodeType, FunctionType
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..namespace.salvage import can_change
 from ..naming import is_users_module
@@ -23,6 +23,13 @@ MOST_ENTRIES = 1_000
 MAX_LAYERS = 8
 # Begins the name of a part of a function's own state.
 STATE = '@'
+
+
+class Text(NamedTuple):
+    """Facts about the source of a module."""
+
+    checksum: int
+    words: frozenset[str]
 
 
 def unwrapped(value: Any) -> Any:
@@ -114,10 +121,11 @@ def changing_cells(function: FunctionType) -> dict[str, object]:
             if can_change(each) or name in assigned_cells(function.__code__)}
 
 
-def state_of(value: Any, checksum: int) -> Iterator[tuple[str, object]]:
+def state_of(value: Any, text: Text) -> Iterator[tuple[str, object]]:
     """(part, value) for all that calls of a function can change in it.
 
-    A default is named with the `checksum` of the module's text, so that an edit of it takes effect.
+    A default is named with the checksum of its module, so that an edit of it takes effect. An
+    attribute that neither the module nor the function names is a decorator's description.
     """
     if type(value) is FunctionType and not (
             value.__closure__ or value.__defaults__ or value.__kwdefaults__ or vars(value)):
@@ -126,9 +134,10 @@ def state_of(value: Any, checksum: int) -> Iterator[tuple[str, object]]:
         defaults = {**positional_defaults(function), **(function.__kwdefaults__ or {})}
         tables = {
             'cell': changing_cells(function),
-            f'default-{checksum}': {
+            f'default-{text.checksum}': {
                 name: each for name, each in defaults.items() if can_change(each)},
-            'attribute': {name: each for name, each in vars(function).items() if name[:2] != '__'},
+            'attribute': {name: each for name, each in vars(function).items() if name[:2] != '__'
+                          and (name in text.words or name in function.__code__.co_names)},
         }
         yield from ((f'{STATE}{at} {kind} {name}', each)
                     for kind, table in tables.items() for name, each in table.items())

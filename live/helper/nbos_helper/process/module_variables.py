@@ -28,7 +28,7 @@ from ..naming import (
 from ..pickling.caches import is_data, results_of
 from ..pickling.made_again import Plain
 from .ambient import START
-from .module_holders import state_of, stateful_closures
+from .module_holders import Text, state_of, stateful_closures
 from .portable import CODE, module_of
 
 METHODS = (types.BuiltinMethodType, types.MethodType, types.MethodWrapperType)
@@ -102,8 +102,7 @@ class Imported:
     def __init__(self, name: str, spec: object, earlier: Imported | None) -> None:
         self.name, self.spec = name, spec
         is_same_run = earlier is not None and earlier.spec is spec
-        self.text: bytes = earlier.text if earlier and is_same_run else text_of(name)
-        self.checksum = zlib.crc32(self.text)
+        self.text: Text = earlier.text if earlier and is_same_run else text_of(name)
         # The id of each member's last saved value. A reload keeps members that it does not assign.
         self.saved: dict[tuple[str, str], int] = {}
         # The members that are saved even when they get a function, as `activation = None` may.
@@ -125,12 +124,9 @@ class Imported:
                 self.made[id(value)] = reference_to(value)
                 if not is_alike(value):
                     self.untried.add(id(value))
-                if cls and ':' not in key and not self.names(key):
+                if cls and ':' not in key and key not in self.text.words:
                     # A base class or a decorator has added it, as ABC adds `_abc_impl`.
                     self.of_libraries.add(id(value))
-
-    def names(self, word: str) -> bool:
-        return bool(re.search(rb'\b%s\b' % re.escape(word.encode()), self.text))
 
     def members(self) -> Iterator[tuple[str, str, object]]:
         """The members of the module, and as `function:part` the state of its functions."""
@@ -139,9 +135,9 @@ class Imported:
         for cls, key, value in members:
             if id(value) in closures:
                 self.variables.add((cls, key))
-            elif (cls, key) not in self.variables and is_code(value):
+            elif (cls, key) not in self.variables and is_defined_in(self.name, value):
                 yield from ((cls, f'{key}:{part}', each)
-                            for part, each in state_of(value, self.checksum))
+                            for part, each in state_of(value, self.text))
             if key[:2] != '__':
                 yield cls, key, value
 
@@ -162,10 +158,20 @@ class Imported:
 IMPORTED: dict[str, Imported] = {}
 
 
-def text_of(name: str) -> bytes:
+def is_defined_in(name: str, value: Any) -> bool:
+    """Whether this is a function, and not one that the module has only imported."""
+    if type(value) is not types.FunctionType:
+        return type(value) in (staticmethod, classmethod)
+    home = module_names(sys.modules.get(value.__module__))
+    return value.__module__ == name or home.get(value.__name__) is not value
+
+
+def text_of(name: str) -> Text:
+    content = b''
     with contextlib.suppress(OSError), open(module_names(sys.modules[name])['__file__'], 'rb') as f:
-        return f.read()
-    return b''
+        content = f.read()
+    words = set(re.findall(r'\w+', content.decode(errors='ignore')))
+    return Text(zlib.crc32(content), frozenset(map(sys.intern, words)))
 
 
 def note_imports(is_renewed: bool = False) -> None:

@@ -143,7 +143,7 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
             return
         imported = IMPORTED.get(name)
         if part.startswith(STATE):
-            put_state(vars(owner).get(key), part, value, imported.checksum if imported else 0)
+            put_state(vars(owner).get(key), part, value, imported.text.checksum if imported else 0)
         elif part:
             put_held(vars(owner).get(key), part, value, shared)
         else:
