@@ -51,6 +51,7 @@ READ_BACK = {
     'gymnasium': 'register register_envs',
     'jax': r'config\.update register_(pytree\w+|dataclass|static)',
     '(tensorflow|keras)': 'set_(global|dtype)_policy register_keras_serializable',
+    'logging': r'disable handlers\.\w+',
     'loguru': 'add remove configure patch (en|dis)able',
     'matplotlib': r'use switch_backend ion ioff xkcd set\w* rcParams\.update register(_cmap)?',
     'numpy': 'set_printoptions seterr',
@@ -60,7 +61,7 @@ READ_BACK = {
     'sklearn': 'set_config',
     'socket': 'setdefaulttimeout',
     'sqlite3': 'register_(adapter|converter)',
-    'sys': 'setrecursionlimit set_int_max_str_digits settrace setprofile',
+    'sys': r'setrecursionlimit set_int_max_str_digits settrace setprofile modules\.pop',
     'torch': r'(cuda|backends|library)\.[\w.]+ use_deterministic_algorithms add_safe_globals'
              r' enable_grad set_(default|autocast|num|float32|detect|anomaly|grad)_\w+'
              ' set_printoptions set_sharing_strategy set_start_method set_rng_state',

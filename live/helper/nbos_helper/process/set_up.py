@@ -54,7 +54,8 @@ class SetUp:
     is_sent = True
     # The id of `sys.last_traceback` before the running cell, which must be able to free it.
     earlier_error = 0
-    # The spec of each of the user's modules before the running cell. A reload replaces it.
+    # The spec of each of the user's modules before the running cell. A reload replaces it, as
+    # does an import after `del sys.modules[name]`.
     specs: dict[str, object] = {}
 
 
@@ -96,7 +97,7 @@ def note_set_up(code: str, failed: bool) -> None:
     error = getattr(sys, 'last_traceback', None)
     error = None if id(error) == SetUp.earlier_error else error
     sources = list(sources_run(code, names, set()))
-    if any('reload(' in source for source, _ in [(code, names), *sources]):
+    if any('reload(' in each or 'sys.modules' in each for each, _ in [(code, names), *sources]):
         remember_reloads(error)
     for source, its_globals in sources:
         if tree := tree_worth_reading(source):
