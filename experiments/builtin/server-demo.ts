@@ -56,9 +56,9 @@ const NAMES = {
 export const DEMO_POLICIES = [OURS, PLAIN, CULLING] as const;
 const WORST = 'worst_user_daily_lost_minutes';
 export const TIE_TEXT =
-  'With room to spare, the two only tie. Other assumptions about load, memory peaks and the driver can also shrink a gain to a tie.';
+  'Everybody works on a different notebook here; a class that follows one lesson gains far less. With room to spare, the two only tie. Other assumptions about load, memory peaks and the driver can also shrink a gain to a tie.';
 const RIVALS =
-  'Under plain sharing, everybody picks the emptiest GPU, and idle kernels are culled after an hour. Under reserving, each notebook holds a GPU until it has idled for 30 minutes.';
+  'NotebookOS runs its default policy, shared; the policy named notebookos is that of the paper. Under plain sharing, everybody picks the emptiest GPU, and idle kernels are culled after an hour. Under reserving, each notebook holds a GPU until it has idled for 30 minutes.';
 
 /** Writes report.html, its figures, days.csv and people.csv into `out`. */
 export async function writeServerReport(

@@ -31,8 +31,8 @@ const TITLE = 'How many GPU servers do we need?';
 const LOWER_BOUND =
   'Servers and waits are lower bounds: GPU samples miss most short cells, and users may wait many times as long. For a firm answer, record every cell with nbos trace recorder.';
 const LABELS = new Map([
-  ['notebookos', 'NotebookOS with whole GPUs'],
-  ['fair', 'NotebookOS (policy fair)'],
+  ['notebookos', "Whole GPUs (the paper's policy notebookos)"],
+  ['fair', 'Whole GPUs in turns (policy fair)'],
   ['shared', 'NotebookOS'],
   ['plain-sharing', 'Plain sharing'],
   ['culling', 'Stopping idle notebooks'],
