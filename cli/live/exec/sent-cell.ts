@@ -58,7 +58,8 @@ export class SentCell {
       const header = { ...newHeader('execute_request', kernel.session), msg_id: this.#id };
       // A failure of this cell must not cancel the cells that JupyterLab has queued behind it.
       const content = { code, silent: false, allow_stdin: false, stop_on_error: false };
-      kernel.send('shell', messageOf({ header, metadata: { nbos: { notices: true } }, content }));
+      const metadata = { nbos: { notices: true, guest: true } };
+      kernel.send('shell', messageOf({ header, metadata, content }));
       const outcome = await Promise.race([ended, leaving.then(() => undefined)]);
       if (outcome !== undefined) return outcome;
       const cell = await this.#arrived();
@@ -115,8 +116,8 @@ export class SentCell {
   #showNotice(text: string): void {
     const lines = text.split('\n').filter((line) => line !== '');
     const wordsOf = (line: string): string => line.replace(/[\d.]+ ?(s|min|h)\b| \(.*\)/g, '');
-    for (const line of lines)
-      if (!this.#noticeLines.includes(wordsOf(line))) this.#printer.note(line);
+    const news = lines.filter((line) => !this.#noticeLines.includes(wordsOf(line)));
+    if (news.length > 0) this.#printer.note(news.join(' '));
     this.#noticeLines = lines.map(wordsOf);
   }
 

@@ -7,6 +7,7 @@ import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
 import { interruption } from '../../arguments.ts';
 
 const FOLLOW_MS = 300;
+const MIN_UPDATE_MS = 30_000;
 
 interface Reading {
   /** whether to go on until the cell ends, or until Ctrl-C */
@@ -25,7 +26,8 @@ export async function readOutputs(
   id: string,
   { follows, onOutput }: Reading,
 ): Promise<CellRecord> {
-  let seen: readonly NotebookOutput[] = [];
+  const seen: NotebookOutput[] = [];
+  let nextUpdateAt = 0;
   for (;;) {
     // The state is read first, so that the outputs of a finished cell are complete.
     const cell = (await client.cells(kernel)).find(({ msgId }) => msgId === id);
@@ -36,10 +38,18 @@ export async function readOutputs(
         "It keeps the outputs of a kernel's last 64 cells, until it restarts.",
       );
     const outputs = (await client.outputs(kernel, id)) as readonly NotebookOutput[];
-    for (const [at, output] of outputs.entries())
-      if (!isDeepStrictEqual(output, seen[at])) onOutput(newPartOf(output, seen[at]));
-    seen = outputs;
-    if (!follows || !isUnfinished(cell) || interruption.signal.aborted) return cell;
+    seen.length = Math.min(seen.length, outputs.length);
+    const isLast = !follows || !isUnfinished(cell) || interruption.signal.aborted;
+    for (const [at, output] of outputs.entries()) {
+      if (isDeepStrictEqual(output, seen[at])) continue;
+      const isUpdate = 'data' in output && seen[at]?.output_type === output.output_type;
+      // A notice or a table of progress can be rewritten every second.
+      if (isUpdate && !isLast && performance.now() < nextUpdateAt) continue;
+      if ('data' in output) nextUpdateAt = performance.now() + MIN_UPDATE_MS;
+      onOutput(newPartOf(output, seen[at]));
+      seen[at] = output;
+    }
+    if (isLast) return cell;
     await sleep(FOLLOW_MS);
   }
 }

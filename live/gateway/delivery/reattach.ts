@@ -5,7 +5,7 @@ import { isFailure } from '../../log/queue-stop.ts';
 import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import { cellTitle } from '../kernels/detached.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { isCounted, isInteractive, sourceOf } from '../kernels/request.ts';
+import { isInNotebook, isInteractive, sourceOf } from '../kernels/request.ts';
 
 /** What a reloaded or reopened notebook is told about the cells that an earlier page started. */
 
@@ -19,9 +19,7 @@ const FOLLOWERS_KEPT = 8;
 const SESSION_CHARS = 128;
 
 function notebookCells({ cells, line: { decided } }: LiveKernel): Cell[] {
-  return [...decided.values(), ...cells.values()].filter(
-    ({ submit }) => isInteractive(submit) && isCounted(submit),
-  );
+  return [...decided.values(), ...cells.values()].filter(({ submit }) => isInNotebook(submit));
 }
 
 /** Gives a reloaded page the cells whose outputs the notebook's file may lack, oldest first. */
@@ -73,7 +71,7 @@ export function notePage({ cells }: LiveKernel, session: string): void {
 /** Notes for the next cell that a browser page runs, about cells that ended while it was away. */
 export function missedNotes(kernel: LiveKernel, { submit }: Cell): string[] {
   const missed = [...kernel.line.known.values()].filter(({ outputs }) => outputs === 'missed');
-  if (missed.length === 0 || !isInteractive(submit) || !isCounted(submit)) return [];
+  if (missed.length === 0 || !isInNotebook(submit)) return [];
   for (const cell of missed) cell.outputs = 'sent';
   const ofOthers = missed.filter((cell) => cell.submit.session !== submit.session);
   return [...ofOthers.map(lostNote), fetchNote(kernel, ofOthers, submit.session)].filter(Boolean);

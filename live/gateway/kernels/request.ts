@@ -110,6 +110,11 @@ export function isInteractive(submit: SubmitEntry): boolean {
   return 'cellId' in metadata || 'deletedCells' in metadata || 'notices' in nbosOf(metadata);
 }
 
+/** Whether a notebook shows the cell. A guest, such as `nbos exec`, fetches its outputs itself. */
+export function isInNotebook(submit: SubmitEntry): boolean {
+  return isInteractive(submit) && isCounted(submit) && !('guest' in nbosOf(parse(submit.metadata)));
+}
+
 function nbosOf({ nbos }: { nbos?: unknown }): object {
   return typeof nbos === 'object' && nbos !== null ? nbos : {};
 }

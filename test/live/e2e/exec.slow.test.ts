@@ -116,7 +116,9 @@ testWithPart(test, missingKernel, 'a long cell goes on, and nbos logs picks it u
   const { status, stdout, stderr } = await following.ended;
   assert.equal([status, stdout], [1, 'begun\n']);
   assert.match(stderr, 'ValueError: late');
-  assert.is(await works(['exec', 'a.ipynb', 'x']), '7\n', 'a failure cancels no other cell');
+  const next = await nbos(['exec', 'a.ipynb', 'x']);
+  assert.is(next.stdout, '7\n', 'a failure cancels no other cell');
+  assert.not.match(next.stderr, 'nbos output', 'no notebook lacks these outputs');
 });
 
 testWithPart(test, missingKernel, 'Ctrl-C interrupts the cell, and SIGTERM leaves it', async () => {
