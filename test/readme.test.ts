@@ -68,9 +68,10 @@ test('the commands that pages show exist, with their options', async () => {
   for (const [page, text] of written)
     for (const [, words, rest] of text.matchAll(/\bnbos ((?:[a-z]+ ?)+)([^\n`#]*)/g)) {
       const command = words!.trim().split(' ');
-      const isGroup = /^(trace|policy|experiment|fault|token|users|secret|kernelspec|image)$/.test(
-        command[0]!,
-      );
+      const isGroup =
+        /^(trace|policy|experiment|fault|token|users|secret|kernelspec|extension|image)$/.test(
+          command[0]!,
+        );
       const key = command.slice(0, isGroup ? 2 : 1).join(' ');
       const shown = options.get(key) ?? new Set();
       for (const [option] of rest!.split(/(?:^| )-- /)[0]!.matchAll(/--[a-z-]+/g))
