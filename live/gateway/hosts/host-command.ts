@@ -117,8 +117,8 @@ function allowed(outer: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
 }
 
 /**
- * Passes the first MAX_LINES lines of the program's output to `notify`. Keeps reading after that, so
- * that the program's background children can still write.
+ * Passes the first MAX_LINES lines of the program's output to `notify`. Keeps reading after that,
+ * so that the program's background children can still write.
  */
 function report(stream: Readable & { unref?: () => void }, notify: (line: string) => void): void {
   let lines = 0;
