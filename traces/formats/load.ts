@@ -22,6 +22,7 @@ import { JOB_LABELS, measureJobs } from './measured-jobs.ts';
 import type { Site } from './site.ts';
 
 const MS_PER_HOUR = 3_600_000;
+const ADDED_COLUMNS = /^((memory|gpu_memory|gpu_load)=[^,]*(,|$))*$/;
 
 /** Options of `loadTrace`. IMPORT_OPTIONS explains the inherited import options. */
 export interface LoadOptions extends Partial<ImportOptions> {
@@ -68,9 +69,9 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   const resolved = resolveImportOptions(given as Partial<Record<ImportOptionName, never>>);
   warnOfUnknownKeys('loadTrace()', given, [...Object.keys(resolved), 'format']);
   kindOf(path);
-  // --columns normally selects the generic 'columns' format. If it names only a memory column, keep
-  // the given or detected format, and add that column to it.
-  const named = /^(memory=[^,]*)?$/.test(resolved.columns) ? format : 'columns';
+  // --columns normally selects the generic 'columns' format. If it names only memory and load, keep
+  // the given or detected format, and add those columns to it.
+  const named = ADDED_COLUMNS.test(resolved.columns) ? format : 'columns';
   const found = named === 'auto' ? await detectFormat(path, resolved.jsonList) : named;
   const told = resolved.columns === '' || Object.hasOwn(JOB_FORMATS, found) ? found : 'columns';
   const labels = resolved.gpuMetrics === '' ? undefined : JOB_LABELS[told];

@@ -19,7 +19,8 @@ export function jobImporter<F extends TraceFormat>(format: F, known: JobFormat):
     const header = headerFor(known, head) ?? widest(head.headers);
     if (context.options.columns === '') return importJobs(context, known, header);
     const added = parseColumns(context.options.columns);
-    if (header !== undefined && findColumns(added, header.names).memory === undefined)
+    const found = Object.keys(findColumns(added, header?.names ?? []));
+    if (header !== undefined && found.length < Object.keys(added).length)
       checkColumns(added, header.names, context.path);
     return importJobs(context, { ...known, columns: { ...known.columns, ...added } }, header);
   };

@@ -12,6 +12,7 @@ import { Jobs, type Names } from './jobs.ts';
 import type { JobFormat } from './known.ts';
 import { OpenEnds } from './open-ends.ts';
 import { epochUnit } from './readings.ts';
+import { SlurmUsage } from './slurm-usage.ts';
 import { isMissing, TimeColumn } from './times.ts';
 import { AmountColumns, ColumnList, TextColumns } from './values.ts';
 
@@ -60,7 +61,9 @@ export async function readJobs(
     const columns = { required: reader.columns.names, header };
     const table = await readTable(path, columns, (row) => reader.read(row), { onProgress, faults });
     noteEncoding(table, own);
-    return [reader.table(), own];
+    const read = reader.table();
+    reader.usage?.fill(read.jobs, found, own, path);
+    return [read, own];
   };
   let [read, noted] = await pass(context.faults, false);
   // If submit times of 0 appear among real dates, 0 means "missing": read the table again with that
@@ -129,6 +132,7 @@ async function dateOrderOf(
 /** Converts the rows of a job table into the columns of `Jobs`. */
 class JobReader {
   readonly columns = new ColumnList();
+  readonly usage: SlurmUsage | undefined;
   readonly #jobs = new Jobs();
   readonly #context: ImportContext;
   readonly #format: JobFormat;
@@ -220,6 +224,7 @@ class JobReader {
     this.#memory = amount('memory', true);
     this.#gpuMemory = amount('gpu_memory', true);
     this.#gpuLoad = amount('gpu_load', true);
+    this.usage = SlurmUsage.of(header, columns);
     this.#id = found.id && new TextColumns(columns, found.id);
     this.#model = found.model && new TextColumns(columns, found.model);
     const { users, sessions, gpuTypes, models } = this.#jobs;
@@ -238,10 +243,12 @@ class JobReader {
     const format = this.#format;
     const name = this.#id?.read(row) ?? '';
     if (format.isPart?.(name, this.#lastId)) {
+      this.usage?.read(row, name);
       this.#note(row, 'job-parts', 'left out: parts of other jobs');
       return;
     }
     this.#lastId = name;
+    this.usage?.begin(undefined);
     let start = this.#start?.read(row);
     let submit = this.#submit?.read(row) ?? start!;
     if (this.#isDated && !submit) {
@@ -289,6 +296,7 @@ class JobReader {
       this.#note(row, 'durations-from-ends', 'jobs without a run time: taken from start to end');
       jobs.timedByEnds.add(jobs.count);
     }
+    this.usage?.begin({ job: jobs.count, id: name, gpus: this.#gpuMillis / MILLIS });
     if (this.#id !== undefined) jobs.ids.push(id);
     jobs.submit.push(submit);
     jobs.duration.push(outlives ? began : duration);

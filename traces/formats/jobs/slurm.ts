@@ -119,20 +119,23 @@ function tresGpus(text: string, ids: readonly string[], remarks: Map<string, Gpu
 const AMOUNT_ENTRIES = {
   cpus: /(?:^|,)\s*(?:cpu(?:\/\w*)?|1)=([^,]*)/,
   memory: /(?:^|,)\s*(?:mem(?:\/\w*)?|2)=([^,]*)/,
+  gpuMemory: /(?:^|,)\s*gres\/gpumem=([^,]*)/,
+  gpuLoad: /(?:^|,)\s*gres\/gpuutil=([^,]*)/,
 };
 
 /**
- * Reads the CPU cores or the memory in MB from a Slurm resource list such as `cpu=8,mem=16G`.
+ * Reads the CPU cores, a memory in MB or the GPUs' load from a Slurm resource list such as `cpu=8,mem=16G`.
  * Undefined if the list has no such entry; NaN if the entry is malformed.
  */
-export function tresAmount(text: string, field: 'cpus' | 'memory'): number | undefined {
+export function tresAmount(text: string, field: keyof typeof AMOUNT_ENTRIES): number | undefined {
   const list = text.startsWith('[') ? entriesOfJson(text).join() : text;
   const amount = AMOUNT_ENTRIES[field].exec(list)?.[1]?.trim();
   if (amount === undefined) return undefined;
-  if (field === 'cpus') return Number(amount);
-  // Slurm's units are powers of 1024, and MiB by default.
-  const [, number, unit = 'M'] = /^([\d.]+)([KMGTP])?$/.exec(amount) ?? [];
-  return (Number(number) * 1024 ** ('KMGTP'.indexOf(unit) + 1)) / 1e6;
+  if (field === 'cpus' || field === 'gpuLoad') return Number(amount);
+  // Slurm's units are powers of 1024. Without a unit, requests are in MiB, and usage is in bytes.
+  const plain = field === 'memory' ? 'M' : 'B';
+  const [, number, unit = plain] = /^([\d.]+)([KMGTP])?$/.exec(amount) ?? [];
+  return (Number(number) * 1024 ** 'BKMGTP'.indexOf(unit)) / 1e6;
 }
 
 function entriesOfJson(text: string): string[] {
