@@ -1,5 +1,5 @@
 import { resolveConfig } from '../core/config/config.ts';
-import type { PartialConfig } from '../core/config/options.ts';
+import type { Config, PartialConfig } from '../core/config/options.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { Trace } from '../traces/native/trace.ts';
@@ -33,4 +33,14 @@ export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Tra
   return Object.entries(reasons)
     .filter(([name, reason]) => reason && isOwn(name as keyof Policy))
     .map(([name, reason]) => `${name}() of policy ${policy.name} is never called${reason}.`);
+}
+
+/** Warns that plain sharing is favoured on a log of jobs whose GPU memory is only assumed. */
+export function unlikeWarnings(config: Config, trace: Trace): string[] {
+  const isFavoured =
+    config.gpuSharing === 'plain' && needsWholeGpus(trace, { ...config, gpuSharing: 'managed' });
+  if (!isFavoured) return [];
+  return [
+    'the log has no GPU memory, so plain sharing packs jobs of an assumed size onto GPUs, while other policies give them whole GPUs. To compare like with like, add --columns gpu_memory=COLUMN.',
+  ];
 }

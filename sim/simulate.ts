@@ -13,7 +13,7 @@ import { Engine } from './engine.ts';
 import { fitToCluster } from './fit.ts';
 import { gpuDemandOf } from './gpu-demand.ts';
 import { everyoneWaits, overloadWarnings } from './overload.ts';
-import { policyWarnings } from './policy-warnings.ts';
+import { policyWarnings, unlikeWarnings } from './policy-warnings.ts';
 import { Output, type OutputOptions } from './record/output.ts';
 import { type Explained, Recorder } from './record/recorder.ts';
 import { type Summary, summarize } from './record/summary.ts';
@@ -92,7 +92,7 @@ export async function simulate(options: SimulateOptions): Promise<RunResult> {
     notes.add('gpu-load-missing', message, '', blankLoads);
   }
   const warnings = overloadWarnings(trace, policy, config, notes.list(), busyGpuMs);
-  warnings.push(...policyWarnings(policy, config, trace));
+  warnings.push(...policyWarnings(policy, config, trace), ...unlikeWarnings(config, trace));
   for (const warning of warnings) options.onWarning?.(warning);
   const oracle = oracleOf(trace);
   const traceEndMs = traceEndOf(trace, oracle, config);

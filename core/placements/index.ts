@@ -1,4 +1,5 @@
 import type { Placement } from '../state/placement.ts';
+import { emptiest } from './emptiest.ts';
 import { gandivaPools } from './gandiva-pools.ts';
 import { leastLoaded } from './least-loaded.ts';
 import { mostLoaded } from './most-loaded.ts';
@@ -12,4 +13,5 @@ export const PLACEMENTS: Readonly<Record<string, Placement>> = {
   [random.name]: random,
   [gandivaPools.name]: gandivaPools,
   [warmFirst.name]: warmFirst,
+  [emptiest.name]: emptiest,
 };

@@ -7,7 +7,7 @@ export const plainSharing = {
   summary: 'no scheduler: people pick the emptiest GPU, and may run out of memory',
   defaults: {
     replicas: 1,
-    placement: 'least-loaded',
+    placement: 'emptiest',
     prewarmPool: 'minimum',
     prewarmPerHost: 1,
     gpuSharing: 'plain',
