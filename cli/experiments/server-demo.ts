@@ -1,12 +1,11 @@
 import { join } from 'node:path';
-import { setImmediate } from 'node:timers/promises';
+import { OPTIONS } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { CARRIES_TEXT, type Crowd, capacityOf } from '../../experiments/builtin/crowds.ts';
 import {
   heldOutSeeds,
   OURS,
   PLAIN,
-  serverConfig,
   USUAL_DAYS,
   USUAL_PROFILE,
   USUAL_SERVER,
@@ -18,9 +17,10 @@ import {
   writeServerReport,
 } from '../../experiments/builtin/server-demo.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
-import { simulate } from '../../experiments/run/simulate.ts';
+import { defaultJobs } from '../../experiments/run/memory.ts';
+import { runPool } from '../../experiments/run/pool.ts';
+import type { PlainError } from '../../experiments/run/worker-loop.ts';
 import { textTable } from '../../traces/files/text-table.ts';
-import { synthesize } from '../../traces/synthesize/index.ts';
 import { isPeopleName, PEOPLE_NAMES } from '../../traces/synthesize/people.ts';
 import {
   type Arguments,
@@ -32,9 +32,13 @@ import {
   textOf,
 } from '../arguments.ts';
 import { startProgress } from '../text/progress.ts';
+import type { DayOrder } from './server-day.ts';
 
 /** The group sizes that the server demo simulates first, as multiples of `--users`. */
 const CROWD_FACTORS = [0.4, 0.6, 0.8, 1, 1.2, 1.4, 1.6];
+const MAX_DAY_MS = 6 * 3_600_000;
+/** The most that --days allows. Each --seed has a block of this many days to itself. */
+const DAYS_PER_SEED = 1_000;
 
 /** `nbos demo --server`: simulates people on one server under NotebookOS and its two rivals. */
 export async function demonstrateServer(given: Arguments): Promise<void> {
@@ -42,7 +46,7 @@ export async function demonstrateServer(given: Arguments): Promise<void> {
   const out = textOf(given, 'out') ?? join('results', 'server');
   const bar = startProgress('simulating', { unit: 'days', quiet: isSet(given, 'quiet') });
   const seeds = heldOutSeeds(numberOf(given, 'days') ?? USUAL_DAYS).map(
-    (seed) => seed + numberOf(given, 'seed')! - 1,
+    (seed) => (seed + DAYS_PER_SEED * (numberOf(given, 'seed')! - 1)) % (OPTIONS.seed.max + 1),
   );
   const crowds = await simulateCrowds(server, seeds, bar.update).finally(bar.end);
   const unfinished = crowds
@@ -70,41 +74,53 @@ async function simulateCrowds(
 ): Promise<Crowd[]> {
   const sizes = new Set(CROWD_FACTORS.map((factor) => Math.ceil(factor * server.users)));
   const crowds: Crowd[] = [];
-  let done = 0;
-  for (const users of sizes) {
-    const policies = users === server.users ? DEMO_POLICIES : [OURS, PLAIN];
-    const runs: ComparedRun[] = [];
-    for (const seed of seeds) {
-      runs.push(...(await simulateDay({ ...server, users }, policies, seed)));
-      onProgress(++done, seeds.length * sizes.size);
+  const policiesOf = (users: number) => (users === server.users ? DEMO_POLICIES : [OURS, PLAIN]);
+  for (let done = 0; done < sizes.size; ) {
+    // All known sizes share one pool, because a new worker is slow until its code is compiled.
+    const round = [...sizes].slice(done);
+    const orders = round.flatMap((users) =>
+      seeds.map((seed) => ({ server: { ...server, users }, policies: policiesOf(users), seed })),
+    );
+    const results = await simulateDays(orders, (days) =>
+      onProgress(done * seeds.length + days, sizes.size * seeds.length),
+    );
+    for (const [at, users] of round.entries()) {
+      const runs = results.slice(at * seeds.length, (at + 1) * seeds.length).flat();
+      for (const policy of policiesOf(users))
+        crowds.push({ policy, users, days: runs.filter((each) => each.policy === policy) });
     }
-    for (const policy of policies)
-      crowds.push({ policy, users, days: runs.filter((each) => each.policy === policy) });
+    done += round.length;
     for (const { max, tooMany } of [OURS, PLAIN].map((policy) => capacityOf(crowds, policy)))
       if (tooMany !== Infinity) sizes.add(Math.ceil((max + tooMany) / 2));
   }
   return crowds;
 }
 
-/** Simulates one day under each policy. `compare` would add statistics that the demo never shows. */
-async function simulateDay(
-  server: DemoServer,
-  policies: readonly string[],
-  seed: number,
-): Promise<ComparedRun[]> {
-  const { signal } = interruption;
-  // A short simulation never yields to the event loop, which must run for Ctrl-C to be seen.
-  await setImmediate();
-  if (signal.aborted)
-    throw new NbosError('interrupted', 'the demo was interrupted', 'Start it again.');
-  const trace = synthesize({ profile: server.profile, sessions: server.users, hours: 24, seed });
-  const config = { ...serverConfig(server), seed };
-  const runs: ComparedRun[] = [];
-  for (const policy of policies) {
-    const { summary } = await simulate({ trace, policy, config, signal });
-    runs.push({ policy, seed, summary, folder: '' });
-  }
-  return runs;
+/** Simulates the days on all cores. Returns the runs of each order, in the order of `orders`. */
+async function simulateDays(
+  orders: readonly DayOrder[],
+  onProgress: (done: number) => void,
+): Promise<ComparedRun[][]> {
+  const results: ComparedRun[][] = [];
+  let failure: PlainError | undefined;
+  const ending = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
+  await runPool<number, ComparedRun[]>([...orders.keys()], {
+    jobs: defaultJobs(),
+    timeoutMs: MAX_DAY_MS,
+    worker: new URL(`./server-day.${ending}`, import.meta.url),
+    signal: interruption.signal,
+    orderOf: (at) => orders[at],
+    onDone: (at, runs) => {
+      results[at] = runs;
+    },
+    onFailure: (_, error) => {
+      failure = error;
+      return false;
+    },
+    onProgress,
+  });
+  if (failure === undefined) return results;
+  throw new NbosError(failure.code || 'experiment-failed', failure.message, failure.hint);
 }
 
 function serverOf(given: Arguments): DemoServer {

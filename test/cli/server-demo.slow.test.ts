@@ -47,4 +47,13 @@ test("the page ends with a command that simulates the reader's server", () =>
     assert.is(read(dir, 'results/server/days.csv').trim().split('\n').length, 7);
   }));
 
+test('different seeds simulate different days', () =>
+  inFolder((dir) => {
+    const days = ['1', '2'].flatMap((seed) => {
+      const words = ['demo', '--server', '--users', '2', '--days', '3', '--seed', seed, '--json'];
+      return JSON.parse(works(words, dir)).runs.map((run: { seed: number }) => run.seed);
+    });
+    assert.is(new Set(days).size, 6);
+  }));
+
 test.run();
