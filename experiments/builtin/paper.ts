@@ -37,6 +37,10 @@ const SEASON = 'season';
 const SEASON_HOSTS = 240;
 const SEEDS = 20;
 const CUT_SEEDS = 3;
+/** A figure matches the paper's if it differs by at most this share of it. */
+const MAX_DEVIATION = 0.05;
+/** The paper calls its added delay close to none, which we take to mean under a second. */
+const MAX_CLOSE_MS = 1_000;
 /**
  * Options that match the paper's assumptions: every cell loads and unloads its model, and any idle
  * GPU counts toward the autoscaler's spare capacity.
@@ -109,6 +113,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
     return `${claim.figure}: paper ${paperText(claim, true)}, ours ${ours}`;
   });
   return {
+    finding: findingOf(claims),
     verdicts: verdictsOf(comparisons),
     tables: [claimTable(claims), savingsTable(rows), intervalTable(comparisons)],
     figures: [
@@ -190,6 +195,26 @@ function measuredClaims(rows: readonly ResultRow[]): MeasuredClaim[] {
     if (group === undefined) return [];
     return [{ claim: each, intervals: measureGroup(group, each.measure, partner) }];
   });
+}
+
+/** Says which of the paper's figures we reproduce, and which we do not. */
+function findingOf(claims: readonly MeasuredClaim[]): string {
+  const stated = claims.filter(({ claim: each }) => each.paper !== undefined);
+  const listOf = (wanted: boolean): string =>
+    stated
+      .filter((each) => isMatch(each) === wanted)
+      .map(({ claim: each, intervals }) => {
+        const ours = shownValue(intervals.value.mean, each.measure.name);
+        return `${each.figure} (ours ${ours}, paper ${paperText(each, true)})`;
+      })
+      .join('; ') || 'nothing';
+  return `Matches the paper within ${100 * MAX_DEVIATION} %: ${listOf(true)}. Does not match: ${listOf(false)}.`;
+}
+
+function isMatch({ claim: { paper = 0, about }, intervals: { value } }: MeasuredClaim): boolean {
+  if (about === 'close to') return Math.abs(value.mean - paper) <= MAX_CLOSE_MS;
+  if (about === 'more than' && value.mean > paper) return true;
+  return Math.abs(value.mean / paper - 1) <= MAX_DEVIATION;
 }
 
 /** Builds paper.csv, in which each row compares a number from the paper with our result. */

@@ -92,6 +92,8 @@ test('paper prints the figures of the paper beside ours', async () => {
   assert.is(rowOf('Executions that reused the executor')[3], '0.8945');
   assert.match(lines.find((line) => line.includes('notebookos,GPU-hours'))!, /,1187\.66,/);
   assert.match(remarks.join('\n'), /notebookos saves .* to .* GPU-hours .* depending on where/);
+  const page = readFileSync(join(out, 'report.html'), 'utf8');
+  assert.match(page, /class="result">Matches the paper[^<]* Does not match: [^<]*GPU-hours saved/);
   const savings = readFileSync(join(out, 'savings.csv'), 'utf8').trimEnd().split('\n');
   assert.is(savings.length, 1 + 24 * 2 * (3 + 2), 'three measures and two deprecated ones');
   const meansOf = (measure: string) =>
