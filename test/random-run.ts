@@ -31,7 +31,7 @@ export class Dice {
     this.seed = seed;
   }
 
-  /** An integer from `least` to `most`. */
+  /** An integer from `min` to `max`. */
   between(min: number, max: number): number {
     return min + (hash4(this.seed, this.drawn++, 77, 0) % (max - min + 1));
   }
@@ -166,6 +166,13 @@ export function randomSharingRun(seed: number): RandomRun {
       peakShare: dice.of([0, 0.3, 2]),
     },
   };
+}
+
+/** Users take turns or share GPUs under the rules of an earlier release. */
+export function randomOldRun(seed: number): RandomRun {
+  const schedulerRevision = new Dice(seed ^ 0x01d).of([1, 2, 3, 3]);
+  const drawn = (schedulerRevision === 3 ? randomSharingRun : randomFairShareRun)(seed);
+  return { ...drawn, config: { ...drawn.config, schedulerRevision } };
 }
 
 /** What a new site runs: the default policy on fixed servers with unequal GPUs, and often little RAM. */

@@ -1,12 +1,16 @@
 import type { Config } from '../core/config/options.ts';
-import type { Effect } from '../core/effects.ts';
+import type { Effect, Execute, ResumeExecution } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
+import { usedMbOf } from '../core/gpus/processes.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { Core } from '../core/scheduler.ts';
 import { type Execution, STEPS } from '../core/state/execution.ts';
+import type { TrackedProcess } from '../core/state/gpu.ts';
 import { vector, vectorForGpus } from '../core/state/resources.ts';
 import { configFor } from '../sim/policy-file.ts';
 import { parseSettings } from './scenario-settings.ts';
+
+const EVICTIONS = ['trim', 'park', 'end'];
 
 /**
  * Runs one scenario: blocks of a command and, below a line `----`, what it gives.
@@ -19,8 +23,12 @@ import { parseSettings } from './scenario-settings.ts';
  *   AT drain|undrain HOST          an operator takes it out of service, or not
  *   AT exclude|restore HOST DEVICE
  *   AT open SESSION GPUS [replicas=N]
+ *   AT holds SESSION MB [pinned] [unparkable]   its host reports the process's GPU memory
+ *   AT parked|resumed SESSION      its host has suspended or resumed the cell
+ *   AT refused SESSION busy|large|unparkable
+ *   AT interrupt SESSION
  *   AT close SESSION
- *   AT submit SESSION CELL GPUS [ms=EXPECTED] [moves]
+ *   AT submit SESSION CELL GPUS [ms=EXPECTED] [moves] [whole]
  *   AT started|failed|lost CONTAINER
  *   AT joined|recovering CONTAINER
  *   AT adopt SESSION GPUS EXECUTED LAST CONTAINER@HOST=ready|recovering …
@@ -32,7 +40,8 @@ import { parseSettings } from './scenario-settings.ts';
  *   AT yielded|released|replied SESSION
  *   … more                         another event of the batch follows
  *   AT end                         the batch ends
- *   AT timer scaling|empty-host|reclaim|policy [KEY]
+ *   AT timer scaling|empty-host|reclaim|policy|turns|sharing [KEY]
+ *   memory                         the processes on each GPU
  *   books                          hosts, kernels and what waits
  *
  * AT is in seconds. The invariants are checked after each command.
@@ -47,6 +56,7 @@ export function runScenario(text: string): string {
       if (command.startsWith('#') || command === '') continue;
       if (command.startsWith('core ')) core = newCore(command);
       else if (command === 'books') lines.push(...coreState(core!));
+      else if (command === 'memory') lines.push(...gpuMemory(core!));
       else lines.push(...step(core!, command));
     }
     const isComment = commands.split('\n').every((line) => line.startsWith('#'));
@@ -124,6 +134,7 @@ function eventOf(core: Core, command: string): Event {
         need: needOf(third!),
         expectedMs: Number(rest.find((text) => text.startsWith('ms='))?.slice(3) ?? -1),
         moves: rest.includes('moves'),
+        ...(rest.includes('whole') && { wholeGpus: true }),
       };
     case 'started':
     case 'failed':
@@ -137,6 +148,18 @@ function eventOf(core: Core, command: string): Event {
       return { kind: 'execution-released', ...ticketed(), ...runParts(core, id, at) };
     case 'replied':
       return { kind: 'execution-replied', ...ticketed(), stateCommitMs: 0, replyMs: 0 };
+    case 'holds':
+      return reportOf(core, at, id, Number(second), [third, ...rest]);
+    case 'parked': {
+      const usedMb = usedMbOf(core.state, processOf(core, id));
+      return { kind: 'execution-parked', ...ticketed(), usedMb };
+    }
+    case 'refused':
+      return { kind: 'suspension-refused', ...ticketed(), why: second as 'busy' };
+    case 'resumed':
+      return { kind: 'execution-resumed', ...ticketed() };
+    case 'interrupt':
+      return { kind: 'cell-interrupted', at, session: id };
     case 'end':
       return { kind: 'batch-ended', at };
     case 'timer':
@@ -144,6 +167,27 @@ function eventOf(core: Core, command: string): Event {
     default:
       return liveEventOf(core, command);
   }
+}
+
+/** The session's process that has had GPUs. */
+function processOf({ state }: Core, session: number): TrackedProcess {
+  return state.hosts
+    .flatMap(({ processes }) => processes)
+    .find((each) => each.session === session && each.devices !== 0)!;
+}
+
+function reportOf(
+  core: Core,
+  at: number,
+  session: number,
+  keptMb: number,
+  words: unknown[],
+): Event {
+  const { container, cards } = processOf(core, session);
+  const canPark = !words.includes('unparkable');
+  const canRestart = !words.includes('pinned');
+  const kept = { state: 'resident', cards, keptMb, canPark, canRestart } as const;
+  return { kind: 'cards-kept', at, container, kept };
 }
 
 /** What only a live system sends. */
@@ -253,8 +297,14 @@ function shown(effect: Effect): string[] {
       const { session, cell, replica, host, container, readState } = effect;
       const read = readState ? ', reading state' : '';
       const where = `replica ${replica} on host ${host}, container ${container}`;
-      return [`execute ${session}/${cell} by ${where}${read}`];
+      return [`execute ${session}/${cell} by ${where}${read}`, ...handover(effect)];
     }
+    case 'park-execution':
+      return [`suspend ${effect.session}/${effect.cell}`];
+    case 'resume-execution':
+      return [`resume ${effect.session}/${effect.cell}`, ...handover(effect)];
+    case 'vacate-gpu':
+      return [`ask session ${effect.session} to leave its GPU`];
     case 'set-timer':
       return [`timer ${effect.timer} at ${effect.at / 1000}`];
     case 'abort':
@@ -274,6 +324,25 @@ function shown(effect: Effect): string[] {
     default:
       return [`${effect.kind} ${JSON.stringify({ ...effect, kind: undefined })}`];
   }
+}
+
+/** The cell's share of a GPU, and what its neighbours do for it. */
+function handover({ session, cards }: Execute | ResumeExecution): string[] {
+  const { claim, steps = [] } = cards ?? {};
+  const evictions = steps.filter(({ kind, of }) => of !== session && EVICTIONS.includes(kind));
+  return [
+    ...(claim === undefined ? [] : [`  shares a GPU, with ${claim.needMb} MB promised`]),
+    ...evictions.map(({ kind, of }) => `  ${kind} session ${of}`),
+  ];
+}
+
+function gpuMemory({ state }: Core): string[] {
+  return state.hosts.flatMap(({ id, processes }) =>
+    processes.map(({ session, cards, keptMb, state: place }) => {
+      const gpus = cards.join('+') || 'none';
+      return `session ${session}: host ${id}, GPU ${gpus}, ${keptMb} MB, ${place}`;
+    }),
+  );
 }
 
 function outcome({ reason, immediate, attempt, steps }: Readonly<Execution>): string {
