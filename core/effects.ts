@@ -1,5 +1,5 @@
+import type { Step } from './allocation/handover.ts';
 import type { TimerKind } from './events.ts';
-import type { Step } from './gpus/handover.ts';
 import type { Reason } from './reasons.ts';
 import type { Execution } from './state/execution.ts';
 import type { MemoryClaim } from './state/gpu.ts';

@@ -1,7 +1,7 @@
 import type { HostType } from './config/options.ts';
-import type { GpuWork, KeptGpus, ProcessFacts } from './gpus/kept.ts';
 import type { JobFacts } from './job-facts.ts';
 import type { GpuMemory, Repeat } from './state/gpu.ts';
+import type { GpuWork, KeptGpus, ProcessFacts } from './state/kept.ts';
 import type { ResourceVector } from './state/resources.ts';
 
 /**

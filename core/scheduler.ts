@@ -42,6 +42,7 @@ import { beginRound, emptyForLong } from './kernels/scaling.ts';
 import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
+import { rulesOf } from './revisions/revisions.ts';
 import { settle } from './settle.ts';
 import { gpusMeasured, gpuVacated, observeKept, sessionReset } from './sharing/reports.ts';
 import { markHost } from './state/marks.ts';
@@ -218,7 +219,7 @@ export class Core {
 
   /** Creates a scheduler with empty state. The first event must be `cluster-started`. */
   static create(config: Config, policy: Policy, options: CoreOptions = {}): Core {
-    return new Core(newState(config, policy, placementOf(config), options));
+    return new Core(newState(config, policy, placementOf(config), rulesOf(config), options));
   }
 
   /** Restores a scheduler from a snapshot taken under the same policy and configuration. */
@@ -228,7 +229,7 @@ export class Core {
     policy: Policy,
     options: CoreOptions = {},
   ): Core {
-    const state = newState(config, policy, placementOf(config), options);
+    const state = newState(config, policy, placementOf(config), rulesOf(config), options);
     restoreState(state, snapshot);
     return new Core(state);
   }

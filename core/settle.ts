@@ -1,7 +1,7 @@
+import { makeWay } from './cells/preemption.ts';
 import { applyQuotas } from './cells/quota.ts';
 import { startCells } from './cells/start.ts';
 import { assert } from './errors.ts';
-import { makeWay } from './fair-share/preemption.ts';
 import { rankCells } from './fair-share/ranks.ts';
 import { fillPools } from './hosts/pool.ts';
 import { emptyHosts } from './kernels/drains.ts';

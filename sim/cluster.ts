@@ -9,6 +9,7 @@ import type {
   StartContainer,
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
+import { revisionOf } from '../core/revisions/revisions.ts';
 import type { State } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import type { FaultPlan } from './chance/faults.ts';
@@ -191,8 +192,7 @@ export class SimCluster {
     const fails = this.faults.scaleOutFails(host, now);
     // A fixed cluster is up when the trace begins. If its hosts booted one after another, the first
     // would get every notebook that is open by then.
-    const { fixed, schedulerRevision } = this.config;
-    const isUp = fixed && now === 0 && schedulerRevision >= 3;
+    const isUp = this.config.fixed && now === 0 && revisionOf(this.config).startsHostsUp;
     const at = isUp ? now : now + this.latencies.hostStartMs(host);
     this.push(at, fails ? KIND.hostFailed : KIND.hostUp, host);
   }

@@ -327,7 +327,7 @@ export class Engine {
       // In a trace, user 0 means unknown. Subtract 1, because the scheduler uses -1 for that.
       user: this.readsJobs ? sessions.user[session]! - 1 : undefined,
     });
-    if (this.core.state.lendsMemory && this.cluster.habits.stays(session))
+    if (this.core.state.sharesGpus && this.cluster.habits.stays(session))
       this.dispatch({ kind: 'session-pinned', at, session, pinned: false, stays: 'sticky' });
     this.workload.sessionOpened(session);
     if (this.randomFaults) this.armCrash(session, 0, at);

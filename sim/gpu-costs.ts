@@ -1,6 +1,8 @@
 import type { Config } from '../core/config/options.ts';
 import type { Execute, GpuPlan } from '../core/effects.ts';
-import type { GpuWork, ProcessFacts } from '../core/gpus/kept.ts';
+import { revisionOf } from '../core/revisions/revisions.ts';
+import type { GpuWork, ProcessFacts } from '../core/state/kept.ts';
+import type { Revision } from '../core/state/rules.ts';
 import type { Latencies } from './chance/latency.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
 import { HostDisk } from './host-disk.ts';
@@ -14,6 +16,7 @@ const BYTES_PER_MB = 1e6;
  */
 export class GpuCosts {
   readonly #config: Config;
+  readonly #revision: Revision;
   readonly #latencies: Latencies;
   readonly #traits: SessionTraits;
   /** by session: number of the latest cell that ran on GPUs; -1 before the first */
@@ -43,6 +46,7 @@ export class GpuCosts {
 
   constructor(config: Config, sessions: number, latencies: Latencies, traits: SessionTraits) {
     this.#config = config;
+    this.#revision = revisionOf(config);
     this.#latencies = latencies;
     this.#traits = traits;
     this.#cell = new Int32Array(sessions).fill(-1);
@@ -170,7 +174,7 @@ export class GpuCosts {
 
   /** Where GPUs are shared, a cell is answered before its model is copied to host memory. */
   get #copiesAfterReply(): boolean {
-    return this.#config.gpuSharing === 'managed' && this.#config.schedulerRevision >= 4;
+    return this.#config.gpuSharing === 'managed' && this.#revision.measuresMemory;
   }
 
   #savesAfter(session: number, cell: number, workMs: number, copyMs: number): boolean {
@@ -198,12 +202,12 @@ export class GpuCosts {
   #planSave({ session, cell, host, workMs }: Run, now: number): void {
     const copyMs = this.#copyMs(session);
     const saves = this.#savesAfter(session, cell, workMs, copyMs);
-    const { saveShare, saveIdleMs, schedulerRevision } = this.#config;
+    const { saveShare, saveIdleMs } = this.#config;
     this.#idleAt[session] = now + saveIdleMs;
     this.#creditMs[session] = saves ? 0 : this.#creditMs[session]! + saveShare * workMs;
     const copiedAt = this.#copiesAfterReply ? now + copyMs : now;
     this.#writingAt[session] = saves ? copiedAt : Number.POSITIVE_INFINITY;
-    if (schedulerRevision < 3) return;
+    if (!this.#revision.sharesDisk) return;
     const disk = (this.#diskOfHost[host] ??= new HostDisk());
     disk.advance(now);
     disk.write(session, saves ? copiedAt : now + saveIdleMs + copyMs, this.#writeMs(session));

@@ -1,5 +1,5 @@
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../core/events.ts';
-import type { GpuWork, ProcessFacts } from '../core/gpus/kept.ts';
+import type { GpuWork, ProcessFacts } from '../core/state/kept.ts';
 
 type Outcome<E> = E extends unknown ? Omit<E, 'at' | 'execution' | 'ticket'> : never;
 

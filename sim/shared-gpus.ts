@@ -1,10 +1,10 @@
-import { contextMbOf } from '../core/gpus/booking.ts';
-import { type Handover, occupiedMb, occupies, planHandover } from '../core/gpus/handover.ts';
-import type { ProcessFacts } from '../core/gpus/kept.ts';
+import { type Handover, planHandover } from '../core/allocation/handover.ts';
+import { gpuHostOf } from '../core/allocation/host-view.ts';
+import { contextMbOf, occupiedMb, occupies } from '../core/gpus/booking.ts';
 import { processWith } from '../core/gpus/processes.ts';
-import { gpuHostOf } from '../core/gpus/taking.ts';
 import { hasCuda, processIn, type TrackedProcess } from '../core/state/gpu.ts';
 import { MAX_DEVICES } from '../core/state/host.ts';
+import type { ProcessFacts } from '../core/state/kept.ts';
 import type { State } from '../core/state/state.ts';
 import { counted } from '../core/text.ts';
 import { STREAMS, uniform } from './chance/draws.ts';
@@ -77,7 +77,7 @@ export class SharedGpus {
 
   /** As PyTorch does, a process keeps a cell's peak as its cache. Runs of 0.5.0 had no caches. */
   #keepsCache({ sharedGpu }: Run): boolean {
-    return this.#state.config.schedulerRevision >= 4 && sharedGpu !== -1;
+    return this.#state.revision.measuresMemory && sharedGpu !== -1;
   }
 
   /** A notebook is taken to fit the host's largest GPU, because the trace shows that it ran. */

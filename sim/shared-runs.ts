@@ -1,8 +1,8 @@
+import type { Step } from '../core/allocation/handover.ts';
 import type { GpuPlan, VacateGpu } from '../core/effects.ts';
 import type { Event } from '../core/events.ts';
 import { SHORT_CELL_MS } from '../core/gpus/booking.ts';
 import { Debts } from '../core/gpus/debts.ts';
-import type { Step } from '../core/gpus/handover.ts';
 import { hasCuda, processIn, type TrackedProcess } from '../core/state/gpu.ts';
 import type { State } from '../core/state/state.ts';
 import type { GpuHabits } from './chance/gpu-habits.ts';
@@ -73,7 +73,8 @@ export class SharedRuns {
     if (!isResumed && habits.isOversized(run)) {
       // Idle neighbours give way even for an oversized batch, because a host cannot tell that the
       // last of its many allocations will fail.
-      const steps = state.lendsMemory && !run.hasCleared ? gpus.planRoom(run, Infinity).steps : [];
+      const steps =
+        state.memory.asksForRoom && !run.hasCleared ? gpus.planRoom(run, Infinity).steps : [];
       run.hasCleared = true;
       if (steps.length > 0) return this.#giveWay(run, steps, now);
       run.needMb = Math.max(run.needMb, gpus.roomMb(run));
@@ -89,10 +90,10 @@ export class SharedRuns {
   /** As a host does for a failed allocation: idle neighbours give way, or a short cell ends. */
   #askForRoom(run: Run, now: number): Event[] {
     const { gpus, state } = this.#parts;
-    const plan = state.lendsMemory ? gpus.planRoom(run, run.needMb) : undefined;
+    const plan = state.memory.asksForRoom ? gpus.planRoom(run, run.needMb) : undefined;
     if (plan?.steps.length && !plan.isShort) return this.#giveWay(run, plan.steps, now);
     const mayWait =
-      state.lendsMemory &&
+      state.memory.asksForRoom &&
       run.roomWaitMs < SHORT_CELL_MS &&
       [...gpus.runsBeside(run)].some(({ startAt }) => now - startAt < SHORT_CELL_MS);
     if (mayWait) {

@@ -1,8 +1,8 @@
-import { stoodStillMs } from '../core/cells/suspension.ts';
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType } from '../core/config/options.ts';
 import { NbosError } from '../core/errors.ts';
 import type { Policy } from '../core/policies/policy.ts';
+import { stoodStillMs } from '../core/state/execution.ts';
 import type { State } from '../core/state/state.ts';
 import { counted } from '../core/text.ts';
 import { checkConfig } from '../traces/files/config.ts';

@@ -1,8 +1,8 @@
+import { autoPolicy } from '../core/auto-policy.ts';
 import { hostTypesOf } from '../core/config/config.ts';
 import type { Config, HostType, PartialConfig, ScheduledFault } from '../core/config/options.ts';
 import { hash4 } from '../core/hash.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
-import { autoPolicy } from '../core/policies/auto.ts';
 import { fair } from '../core/policies/fair.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy, PolicyAction } from '../core/policies/policy.ts';

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { AUTO, autoPolicy, autoText } from '../../core/auto-policy.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { AUTO, autoPolicy, autoText } from '../../core/policies/auto.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
 import { pointsOf, writePdfs } from '../../experiments/figures/drawing/pdf.ts';

@@ -1,8 +1,8 @@
 import { existsSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { AUTO, autoPolicy, autoText } from '../../core/auto-policy.ts';
 import { DURATION_FORM } from '../../core/config/duration.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
-import { AUTO, autoPolicy, autoText } from '../../core/policies/auto.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import type { RunSource } from '../../experiments/run/execute.ts';

@@ -11,7 +11,6 @@ import {
   stopAwaitingHosts,
 } from '../kernels/kernel.ts';
 import { armReclamation } from '../kernels/reclamation.ts';
-import { memoryRules } from '../sharing/need.ts';
 import { newContainer } from '../state/container.ts';
 import { allocateExecution, type Execution, STEP } from '../state/execution.ts';
 import { devicesIn, processIn } from '../state/gpu.ts';
@@ -171,7 +170,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   }
   if (sharedGpu !== undefined) {
     const proc = processIn(host!, container) ?? newProcess(container, event.session);
-    const claim = memoryRules(state).claimOf(state, execution, host!, sharedGpu, proc);
+    const claim = state.memory.claimOf(state, execution, host!, sharedGpu, proc);
     allocateShared(state, execution, host!, sharedGpu, claim);
   } else if (allocates) allocate(state, execution, host!, event.devices);
   else execution.host = host!.id;

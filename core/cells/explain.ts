@@ -1,14 +1,12 @@
+import { type Candidate, candidatesOfCell, isOpenTo } from '../allocation/candidates.ts';
+import { roomMb } from '../gpus/booking.ts';
 import { sharesGpu } from '../gpus/choice.ts';
-import { roomMb } from '../gpus/handover.ts';
 import { shutOut } from '../gpus/own-gpu.ts';
 import { refusalOf } from '../hosts/admission.ts';
 import { shareOf } from '../hosts/spread.ts';
 import type { Refusal } from '../reasons.ts';
-import { type Candidate, candidatesOfCell, isOpenTo } from '../sharing/candidates.ts';
-import { memoryRules } from '../sharing/need.ts';
 import type { Execution } from '../state/execution.ts';
-import type { Replica } from '../state/session.ts';
-import { gpuUseOf } from '../state/session.ts';
+import { gpuUseOf, type Replica } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 
 /** For the cell named by the option `explain`, records why each host cannot serve it. */
@@ -55,7 +53,7 @@ function memoryText(state: State, execution: Execution, candidate: Candidate): s
   if (!isOpenTo(state, execution, candidate))
     return `GPU ${gpu} is held or reserved by another cell`;
   const gb = (mb: number): string => `${(Math.max(0, mb) / 1000).toFixed(1)} GB`;
-  const neededMb = memoryRules(state).sizeMb(gpuUseOf(state.sessions[execution.session]!));
+  const neededMb = state.memory.sizeMb(gpuUseOf(state.sessions[execution.session]!));
   const need = neededMb === 0 ? 'an unknown amount' : `at least ${gb(neededMb)}`;
   return `it needs ${need}, and other notebooks leave ${gb(roomMb(host, gpu, proc))} of GPU ${gpu}`;
 }

@@ -1,4 +1,5 @@
 import type { DeviceExcluded } from '../events.ts';
+import { gpusToResume } from '../gpus/choice.ts';
 import { endProcess } from '../gpus/processes.ts';
 import { forgetContainer, stopOtherParts } from '../hosts/containers.ts';
 import { hasBetterHosts } from '../hosts/failing.ts';
@@ -16,7 +17,6 @@ import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { noteReason, retry } from './answer.ts';
 import { runAgain } from './run.ts';
-import { gpusToResume } from './suspension.ts';
 
 /** Handles the failure of containers, hosts and devices, and of the work that ran on them. */
 

@@ -1,3 +1,5 @@
+import { chooseExecutor } from '../allocation/election.ts';
+import { reactToError } from '../allocation/plain.ts';
 import { notifyOutcome } from '../asking/choices.ts';
 import type {
   ExecutionFailed,
@@ -9,20 +11,17 @@ import type {
 } from '../events.ts';
 import { noteProcess, restartLastExecutor } from '../gpus/processes.ts';
 import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
-import { memoryRules } from '../sharing/need.ts';
-import { reactToError } from '../sharing/plain.ts';
 import { observeEnd } from '../sharing/reports.ts';
-import { type Execution, STEP } from '../state/execution.ts';
+import { type Execution, STEP, stoodStillMs } from '../state/execution.ts';
 import { devicesOf } from '../state/host.ts';
 import { markCell } from '../state/marks.ts';
 import { gpuUseOf } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import { answer, noteReason, retry } from './answer.ts';
-import { chooseExecutor } from './election.ts';
 import { explainSlowdown } from './explain.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
 import { equalNext, startSuccessor } from './successor.ts';
-import { awaitGpusInRun, stoodStillMs } from './suspension.ts';
+import { awaitGpusInRun } from './suspension.ts';
 
 /**
  * Handles the ways in which a cell's run ends: the cell completes, is suspended or fails, or its
@@ -129,14 +128,13 @@ export function exhausted(state: State, { session: id, repeat }: MemoryExhausted
   const session = state.sessions[id];
   if (session === undefined) return;
   state.totals.oomErrors++;
-  memoryRules(state).exhausted?.(gpuUseOf(session));
+  state.memory.exhausted?.(gpuUseOf(session));
   const execution = repeat && current(state, repeat.execution, repeat.ticket);
   if (!execution) return;
   const isPlain = state.config.gpuSharing === 'plain';
   loseRun(state, execution);
   if (isPlain) reactToError(state, execution, repeat.neededMb);
-  if (state.lendsMemory)
-    execution.repeat = execution.repeat ? 'keeps-lacking-memory' : 'lacked-memory';
+  execution.repeat = execution.repeat ? 'keeps-lacking-memory' : 'lacked-memory';
   noteReason(execution, 'out-of-memory');
   retry(state, execution, !isPlain);
 }

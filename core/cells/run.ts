@@ -1,9 +1,9 @@
+import { takeGpus } from '../allocation/commit.ts';
 import { leaveGpus } from '../gpus/between-cells.ts';
-import { takeGpus } from '../gpus/taking.ts';
 import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
 import { noteHeld, returnToPool } from '../hosts/pool.ts';
 import type { Container } from '../state/container.ts';
-import { type Execution, enterStep, partsOf, STEP } from '../state/execution.ts';
+import { type Execution, enterStep, partsOf, STEP, stoodStillMs } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
 import { release, unbind } from '../state/ledger.ts';
@@ -13,7 +13,7 @@ import { newTurn } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { rateOf, updateRates } from './rates.ts';
-import { beginTurn, endTurn, stoodStillMs } from './suspension.ts';
+import { beginTurn, endTurn } from './suspension.ts';
 import { stopWaiting } from './waiting.ts';
 
 /**

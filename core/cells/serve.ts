@@ -1,21 +1,26 @@
+import { commit } from '../allocation/commit.ts';
+import { planFor } from '../allocation/plan.ts';
+import { migrationTime } from '../allocation/shared-gpus.ts';
+import { planMigration } from '../allocation/whole-gpus.ts';
 import { askPlace, askTarget } from '../asking/choices.ts';
-import { chooseGpus } from '../gpus/choice.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { maxClaimed } from '../hosts/subscription.ts';
 import { drainTarget, startMove, whyStuck } from '../kernels/moves.ts';
+import { isDueElseWake } from '../sharing/review.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { allowedGpus } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
 import { allocate, bind } from '../state/ledger.ts';
+import type { Plan, Wait } from '../state/plan.ts';
 import { fitsIn } from '../state/resources.ts';
 import { avoidsHosts, isUsable, type Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import type { Served, WaitClass } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { serveGang } from './gang.ts';
-import { lend, prospectOf } from './loans.ts';
+import { noteWait } from './retries.ts';
 import { beginRun } from './run.ts';
 import { resume } from './suspension.ts';
 
@@ -68,26 +73,50 @@ function movesToItsType(state: State, session: Session, execution: Execution): b
   return target !== undefined;
 }
 
-/** Starts or resumes the cell on GPUs that are lent to it, or moves its kernel to idle GPUs. */
+/** Starts or resumes the cell where the planner says, or moves its kernel to idle GPUs. */
 function serveOnKernel(
   state: State,
   session: Session,
-  execution: Execution,
+  cell: Execution,
   only: Host | null,
   group: WaitClass | null,
 ): Served {
-  const { loan, migratesTo } = prospectOf(state, session, execution);
-  if (migratesTo === 'changed') return migrate(state, session, execution, only, group);
-  if (migratesTo === 'any' && migrate(state, session, execution, null, null) === 'served')
-    return 'served';
-  if (loan === undefined) return 'blocked-self';
-  lend(state, execution, loan);
-  if (execution.state === 'suspended') resume(state, execution);
-  else {
-    const { container } = session.replicas[loan.replica]!;
-    beginRun(state, session, execution, loan.replica, state.containers.get(container)!);
+  const plan = planFor(state, cell);
+  noteWait(state, cell, plan.kind === 'wait' ? plan : undefined);
+  if (plan.kind === 'wait' && plan.reason === 'no-gpus') {
+    // Wait for a replica's process to restart: that is faster than starting one on another host.
+    const isRecovering = session.replicas.some(({ state: at }) => at === 'recovering');
+    const migrates = state.policy.migrates && !isRecovering;
+    return migrates ? migrate(state, session, cell, only, group) : 'blocked-self';
   }
+  if (leavesSharedGpus(state, cell, plan) && migrate(state, session, cell, null, null) === 'served')
+    return 'served';
+  if (plan.kind === 'wait') return 'blocked-self';
+  startAsPlanned(state, cell, plan);
   return 'served';
+}
+
+/** Whether a cell that would share a GPU should migrate now. If it should later, sets a timer. */
+function leavesSharedGpus(state: State, cell: Execution, plan: Plan | Wait): boolean {
+  const shares =
+    plan.kind === 'plan'
+      ? plan.claim !== undefined
+      : plan.reason === 'no-memory' || plan.reason === 'too-soon';
+  const time = shares && cell.state !== 'suspended' ? migrationTime(state, cell, plan) : undefined;
+  return time !== undefined && isDueElseWake(state, time.host, time.at);
+}
+
+/** Commits the plan, and starts or resumes the cell, or the migration that it waits for. */
+export function startAsPlanned(state: State, cell: Execution, plan: Plan): void {
+  const session = state.sessions[cell.session]!;
+  const replica = plan.replica === -1 ? replicaToMove(state, session) : plan.replica;
+  commit(state, cell, plan);
+  if (cell.state === 'suspended') resume(state, cell);
+  else if (plan.replica === -1) awaitMigration(state, cell, replica, state.hosts[plan.host]!);
+  else {
+    const container = state.containers.get(session.replicas[replica]!.container)!;
+    beginRun(state, session, cell, replica, container);
+  }
 }
 
 /**
@@ -130,8 +159,12 @@ function migrate(
     return state.index.mayFit(need) ? 'blocked-self' : 'blocked-class';
   }
   const target = askTarget(state, session, 'cell', accept) ?? found;
-  const replica = replicaToMove(state, session);
-  allocate(state, execution, target, chooseGpus(state, target, -1, execution));
+  startAsPlanned(state, execution, planMigration(state, execution, target));
+  return 'served';
+}
+
+function awaitMigration(state: State, execution: Execution, replica: number, target: Host): void {
+  const session = state.sessions[execution.session]!;
   enterStep(execution, STEP.container_start, state.now);
   execution.state = 'container-wait';
   execution.container = -1;
@@ -141,7 +174,6 @@ function migrate(
   startMove(state, session, replica, target, execution);
   const gpus = execution.need.gpuMillis;
   fact(state, 'migrate', target.id, session.id, execution.cell, gpus, `replica ${replica}`);
-  return 'served';
 }
 
 /**

@@ -1,10 +1,10 @@
-import { chooseAgain, sharesGpu } from '../gpus/choice.ts';
+import { candidatesOfCell } from '../allocation/candidates.ts';
+import { chooseAgain } from '../allocation/commit.ts';
+import { sharesGpu } from '../gpus/choice.ts';
 import { holdGpus } from '../gpus/stuck.ts';
 import { couldEverFit } from '../hosts/admission.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
-import { candidatesOfCell } from '../sharing/candidates.ts';
-import { isBackingOff, isUnaffected } from '../sharing/retries.ts';
 import { rebookCells } from '../sharing/review.ts';
 import { type Execution, enterStep, isDeferred } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
@@ -19,6 +19,7 @@ import { noteReason, reject, retry } from './answer.ts';
 import { explainRefusals } from './explain.ts';
 import { askForGangHosts } from './gang-waiting.ts';
 import { awaitQuota } from './quota.ts';
+import { isBackingOff, isUnaffected } from './retries.ts';
 import { beginRun } from './run.ts';
 import { serve } from './serve.ts';
 import {

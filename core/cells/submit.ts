@@ -32,7 +32,7 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;
   execution.job = event.job;
-  const isWhole = event.wholeGpus || execution.moves || (event.isJob && !state.lendsMemory);
+  const isWhole = event.wholeGpus || execution.moves || (event.isJob && !state.memory.sharesJobs);
   execution.mayShare = state.sharesGpus && !isWhole;
   execution.repeat = event.repeat;
   execution.sweep = event.sweep;

@@ -1,9 +1,8 @@
+import { parkSuspended, takeGpus } from '../allocation/commit.ts';
 import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
-import { parkSuspended } from '../gpus/parking.ts';
 import { noteKept } from '../gpus/processes.ts';
-import { takeGpus } from '../gpus/taking.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
-import { hasCuda, processIn } from '../state/gpu.ts';
+import { processIn } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
 import { release } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
@@ -72,12 +71,6 @@ export function endTurn(state: State, execution: Execution): void {
   }
   turn.charged = 0;
   turn.earlyUntil = -1;
-}
-
-/** Total time, in ms, for which the cell has been paused during its current run. */
-export function stoodStillMs({ turn }: Execution, now: number): number {
-  if (turn === undefined) return 0;
-  return turn.suspendedMs + (turn.stoppedAt === -1 ? 0 : now - turn.stoppedAt);
 }
 
 /** Asks the cell's host to suspend it, unless it has more GPU memory than `mostMb`. */
@@ -190,15 +183,6 @@ function countRunning(state: State, host: Host, { need }: Execution, sign: 1 | -
   host.running += sign;
   state.totals.running += sign;
   state.totals.runningGpuMillis += sign * need.gpuMillis;
-}
-
-/**
- * Bit set of the GPUs that a suspended cell needs in order to resume: those that the cell leased,
- * and any others that its process uses.
- */
-export function gpusToResume(state: State, { turn, ranOn, container }: Execution): number {
-  const proc = processIn(state.hosts[ranOn]!, container);
-  return hasCuda(proc) ? proc!.devices | turn!.devices : turn!.devices;
 }
 
 /** Continues a suspended cell, to which its GPUs have been lent again. */

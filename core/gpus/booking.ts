@@ -1,4 +1,10 @@
-import type { GpuMemory, MemoryClaim } from '../state/gpu.ts';
+import {
+  type GpuMemory,
+  type GpuOccupancy,
+  type GpuProcess,
+  isOnGpu,
+  type MemoryClaim,
+} from '../state/gpu.ts';
 
 /** What a process books of a shared GPU. The scheduler, agents and the simulator all use this. */
 
@@ -28,4 +34,24 @@ export function promisedMb({ needMb, forMs = Infinity }: MemoryClaim, ageMs: num
 /** A running process books what it holds with a margin, or what it is promised if that is more. */
 export function bookingOf(claim: MemoryClaim, ageMs: number, heldMb: number): MemoryClaim {
   return { needMb: Math.max(promisedMb(claim, ageMs), withMarginMb(heldMb)), spareMb: 0 };
+}
+
+/** Whether the process has memory on the GPU, or a running cell that may put some there. */
+export function occupies(proc: GpuProcess, gpu: number): boolean {
+  return (isOnGpu(proc) || proc.claim !== undefined) && proc.cards.includes(gpu);
+}
+
+/** The memory that the process uses or was promised on each GPU that it occupies. */
+export function occupiedMb({ keptMb, cards, claim }: GpuProcess): number {
+  return Math.max(Math.ceil(keptMb / cards.length), claim?.needMb ?? 0);
+}
+
+/**
+ * The GPU's memory that the process `own` can use without taking any from other processes. A host
+ * caps a shared cell at this amount. It is negative if the promises exceed the GPU's size.
+ */
+export function roomMb({ gpus, processes }: GpuOccupancy, gpu: number, own?: GpuProcess): number {
+  let mb = gpus[gpu]!.memoryMb - gpus[gpu]!.outsideMb;
+  for (const other of processes) if (other !== own && occupies(other, gpu)) mb -= occupiedMb(other);
+  return mb;
 }

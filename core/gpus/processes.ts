@@ -1,14 +1,14 @@
-import { isUnderWay } from '../state/execution.ts';
+import { LONG_CELL_MS } from '../policies/shared.ts';
+import { type Execution, isUnderWay } from '../state/execution.ts';
 import { bitsOf, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
+import type { KeptGpus, ProcessFacts } from '../state/kept.ts';
 import { holdDevices } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
 import { chargeProcess } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { withMarginMb } from './booking.ts';
-import { type KeptGpus, neededMbOf, type ProcessFacts } from './kept.ts';
-import { peakMbOf } from './revision3.ts';
 
 /** Keeps the scheduler's records of the processes on GPUs, and corrects them from hosts' reports. */
 
@@ -132,12 +132,9 @@ export function agreesWithState(state: State, container: number, kept: KeptGpus 
   if (kept === undefined) return !hasCuda(proc);
   if (kept.cards.some((gpu) => !(gpu >= 0 && gpu * 1000 < host.spec.gpuMillis))) return true;
   const use = state.sessions[known.session]!.gpuUse;
-  const knowsNeed = state.lendsMemory
-    ? use?.neededMb === neededMbOf(kept) &&
-      proc?.cacheMb === kept.cacheMb &&
-      (kept.load ?? use.load) === use.load
-    : use?.peakMb === peakMbOf(kept);
-  if (state.sharesGpus && (!knowsNeed || proc?.isWorking !== kept.isWorking)) return false;
+  const knowsUse =
+    use !== undefined && state.memory.knows(use, proc, kept) && proc?.isWorking === kept.isWorking;
+  if (state.sharesGpus && !knowsUse) return false;
   return (
     proc?.state === kept.state &&
     proc.keptMb === kept.keptMb &&
@@ -172,4 +169,11 @@ export function restartLastExecutor(state: State, { replicas, lastReplica }: Ses
   if (proc === undefined || !hasCuda(proc)) return;
   endProcess(proc);
   markHost(state, host!.id);
+}
+
+/** Whether the cell has long had a share of a GPU and holds nothing there, like an idle prompt. */
+export function isOffGpu({ lendsMemory, hosts, now }: State, cell: Execution): boolean {
+  if (!lendsMemory || cell.claim === undefined || now - cell.executedAt < LONG_CELL_MS)
+    return false;
+  return !hasCuda(processIn(hosts[cell.ranOn]!, cell.container));
 }

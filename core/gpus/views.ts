@@ -4,7 +4,7 @@ import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
 import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { type GpuHost, occupiedMb, roomMb } from './handover.ts';
+import { occupiedMb, roomMb } from './booking.ts';
 
 /** Shared GPUs and their processes as a policy sees them. Every view is a copy. */
 
@@ -37,7 +37,9 @@ export function gpuView(state: State, host: Host, gpu: number, own?: TrackedProc
 }
 
 /** The policy's comparator for evicting idle processes; undefined for the built-in order. */
-export function orderOf(state: State): GpuHost<TrackedProcess>['order'] {
+export function orderOf(
+  state: State,
+): ((a: TrackedProcess, b: TrackedProcess) => number) | undefined {
   const { giveWay } = state.policy;
   if (giveWay === undefined || giveWay === shared.giveWay || !state.lendsMemory) return undefined;
   return (a, b) =>

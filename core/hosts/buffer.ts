@@ -1,4 +1,3 @@
-import { isRevised } from '../config/config.ts';
 import type { Config } from '../config/options.ts';
 import type { Host } from '../state/host.ts';
 import type { State } from '../state/state.ts';
@@ -14,11 +13,12 @@ export function idleBufferHostsOf(config: Config): number {
 }
 
 /** Whether the autoscaler would request another host as soon as an idle one gets a cell. */
-export function isBufferAtStake({ config, policy, totals, hostTypes }: State): boolean {
+export function isBufferAtStake(state: State): boolean {
+  const { config, policy, totals, hostTypes, revision } = state;
   if (config.fixed || config.scaling !== 'predictive' || policy.hosts !== undefined) return false;
   const idleGpuMillis = totals.provisionedGpuMillis - totals.usedHostGpuMillis;
   const keptGpuMillis = idleBufferHostsOf(config) * hostTypes[0]!.gpus * 1000;
-  return isRevised(config) && idleGpuMillis > 0 && idleGpuMillis <= keptGpuMillis;
+  return revision.limitsBufferHosts && idleGpuMillis > 0 && idleGpuMillis <= keptGpuMillis;
 }
 
 export function hasBusyGpus(host: Host): boolean {

@@ -1,5 +1,4 @@
 import { askHosts } from '../asking/choices.ts';
-import { isRevised } from '../config/config.ts';
 import { warmGpuMillis } from '../gpus/between-cells.ts';
 import { typeHolds } from '../hosts/admission.ts';
 import { bufferHostsOf, hasBusyGpus, idleBufferHostsOf } from '../hosts/buffer.ts';
@@ -59,7 +58,11 @@ function awaitsSeveralHosts(state: State): boolean {
  */
 function maxUseful(state: State, hostGpuMillis: number): number {
   const { config, policy, totals } = state;
-  if (policy.commit !== 'execution' || config.loadBufferHosts !== -1 || !isRevised(config))
+  if (
+    policy.commit !== 'execution' ||
+    config.loadBufferHosts !== -1 ||
+    !state.revision.limitsBufferHosts
+  )
     return Number.POSITIVE_INFINITY;
   return Math.ceil(Math.max(totals.demandedGpuMillis, load(state)) / hostGpuMillis);
 }

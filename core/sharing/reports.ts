@@ -5,7 +5,6 @@ import { processIn } from '../state/gpu.ts';
 import { markHost } from '../state/marks.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { memoryRules } from './need.ts';
 
 /** Handles what hosts report about the memory of shared GPUs. */
 
@@ -23,7 +22,7 @@ export function observeKept(state: State, { container, kept }: GpusKept): void {
   const proc = host && processIn(host, container);
   if (proc === undefined || kept === undefined) return;
   proc.isWorking = kept.isWorking;
-  memoryRules(state).observed(state, proc, kept);
+  state.memory.observed(state, proc, kept);
 }
 
 /** Learns from the end of a cell with GPUs. */
@@ -35,12 +34,12 @@ export function observeEnd(
   const use = gpuUseOf(state.sessions[cell.session]!);
   use.usualRunMs = Math.min(use.lastRunMs, runMs);
   use.lastRunMs = runMs;
-  memoryRules(state).ended(use, processIn(state.hosts[cell.ranOn]!, cell.container), keeps);
+  state.memory.ended(use, processIn(state.hosts[cell.ranOn]!, cell.container), keeps);
 }
 
 export function sessionReset(state: State, session: number): void {
   const use = state.sessions[session]?.gpuUse;
-  if (use !== undefined) memoryRules(state).reset(use);
+  if (use !== undefined) state.memory.reset(use);
 }
 
 export function gpuVacated(state: State, { container }: GpuVacated): void {

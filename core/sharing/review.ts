@@ -1,16 +1,15 @@
+import { candidatesOf, cellsOn, longCellsOn } from '../allocation/candidates.ts';
+import { planHandover } from '../allocation/handover.ts';
+import { gpuHostOf } from '../allocation/host-view.ts';
 import { withMarginMb } from '../gpus/booking.ts';
 import { isSmallGpu } from '../gpus/choice.ts';
-import { planHandover } from '../gpus/handover.ts';
-import { gpuHostOf } from '../gpus/taking.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import { hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { takeMarks } from '../state/marks.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { candidatesOf, cellsOn, longCellsOn } from './candidates.ts';
 import { chargeSharers } from './charges.ts';
-import { memoryRules } from './need.ts';
 
 /**
  * Looks after the shared GPUs of the hosts on which something has changed: updates the users'
@@ -42,7 +41,7 @@ export function rebookCells(state: State, host: Host): void {
   for (const cell of state.runs!.on(host.id)) {
     const proc = processIn(host, cell.container);
     if (proc?.claim === undefined) continue;
-    const at = memoryRules(state).rebook(state, cell, proc);
+    const at = state.memory.rebook(state, cell, proc);
     if (!state.lendsMemory) reviewBy(state, host, at);
     else if (at > state.now) firstAt = Math.min(firstAt, at);
   }
@@ -63,7 +62,7 @@ function shouldLeave(state: State, host: Host, proc: TrackedProcess): boolean {
   if (cells.length === 0) return false;
   const since = Math.min(...cells.map(({ executedAt }) => executedAt));
   if (!isDueElseWake(state, host, since + LONG_CELL_MS)) return false;
-  const claim = { needMb: withMarginMb(memoryRules(state).sizeMb(gpuUseOf(session))), spareMb: 0 };
+  const claim = { needMb: withMarginMb(state.memory.sizeMb(gpuUseOf(session))), spareMb: 0 };
   const longCells = longCellsOn(state, host, gpu);
   return candidatesOf(state, session).some((candidate) => {
     if (!candidate.isMove || longCellsOn(state, candidate.host, candidate.gpu) >= longCells)

@@ -324,3 +324,9 @@ export function isLeasedLate({ reason }: Execution): boolean {
 export function isDeferred({ deferredAt }: Execution): boolean {
   return deferredAt !== undefined;
 }
+
+/** Total time, in ms, for which the cell has been paused during its current run. */
+export function stoodStillMs({ turn }: Execution, now: number): number {
+  if (turn === undefined) return 0;
+  return turn.suspendedMs + (turn.stoppedAt === -1 ? 0 : now - turn.stoppedAt);
+}

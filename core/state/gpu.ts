@@ -162,3 +162,26 @@ export function processIn(
     if (processes[at]!.container === container) return processes[at];
   return undefined;
 }
+
+/** A host's GPUs and the kernel processes on them. */
+export interface GpuOccupancy<P = GpuProcess> {
+  readonly gpus: readonly GpuMemory[];
+  readonly processes: readonly P[];
+}
+
+/** The memory of a GPU that a process should find, including what it holds there. */
+export interface Demand {
+  /** idle neighbours are trimmed and parked for this much */
+  readonly wantedMb: number;
+  /** idle neighbours are ended for this much, and running ones are waited for */
+  readonly neededMb: number;
+  /** the cell waits for this much even where idle neighbours that cannot give way have it */
+  readonly minMb: number;
+}
+
+export type DemandRule = (
+  host: GpuOccupancy,
+  own: GpuProcess,
+  gpu: number,
+  claim: MemoryClaim,
+) => Demand;

@@ -66,7 +66,7 @@ export interface Host {
   parkableMb?: number | undefined;
   /** when the host's latest `sharing` timer fires */
   reviewAt: number;
-  /** when the host last admitted a notebook beyond its capacity; see sharing/thrashing.ts */
+  /** when the host last admitted a notebook beyond its capacity; see allocation/thrashing.ts */
   overflowedAt?: number | undefined;
   /** records of the replica processes that have used this host's GPUs */
   readonly processes: TrackedProcess[];

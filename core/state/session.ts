@@ -31,7 +31,7 @@ export interface Avoided {
   until: number;
 }
 
-/** What only `gpus/revision3.ts` and plain sharing remember of a notebook. */
+/** What only `revisions/peaks.ts` and plain sharing remember of a notebook. */
 interface PeakRecord {
   /** the highest memory of its process on one GPU, with the CUDA context; 0 if unknown */
   peakMb: number;

@@ -13,6 +13,7 @@ import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
 import { type Marks, newMarks } from './marks.ts';
 import type { Placement } from './placement.ts';
+import type { Rules } from './rules.ts';
 import { RunIndex } from './run-index.ts';
 import type { Session } from './session.ts';
 import type { Share } from './share.ts';
@@ -68,7 +69,7 @@ export interface PoolEstimate {
 /**
  * The scheduler's whole state. Records are plain data; the index and queues are rebuilt from them.
  */
-export interface State {
+export interface State extends Rules<State> {
   readonly config: Config;
   readonly policy: Policy;
   readonly policyState: PolicyState;
@@ -175,6 +176,7 @@ export function newState(
   config: Config,
   policy: Policy,
   placement: Placement,
+  { revision, memory }: Rules<State>,
   options: CoreOptions,
 ): State {
   const policyOptions = optionsOf(policy, config.policyOptions);
@@ -195,6 +197,8 @@ export function newState(
     policyState,
     policyOptions,
     placement,
+    revision,
+    memory,
     hostTypes,
     bounds: hostBoundsOf(config),
     site: undefined,

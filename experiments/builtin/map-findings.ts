@@ -1,5 +1,5 @@
+import { AUTO } from '../../core/auto-policy.ts';
 import { minBy } from '../../core/min-by.ts';
-import { AUTO } from '../../core/policies/auto.ts';
 import { counted } from '../../core/text.ts';
 import { minutesText } from '../../sim/record/measures.ts';
 import { textTable } from '../../traces/files/text-table.ts';

@@ -1,6 +1,6 @@
+import { AUTO } from '../../core/auto-policy.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { PARKED_SHARE } from '../../core/gpus/parking.ts';
-import { AUTO } from '../../core/policies/auto.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { assumedModelsOf } from '../../sim/scenarios.ts';

@@ -5,7 +5,7 @@ import type {
   ExecutionReplied,
   ReplicaJoined,
 } from '../../core/events.ts';
-import type { GpuWork } from '../../core/gpus/kept.ts';
+import type { GpuWork } from '../../core/state/kept.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import { type JournalPart, replayPart } from './journal.ts';
 import { renewalSamples } from './renewal.ts';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
+import { AUTO } from '../../core/auto-policy.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { AUTO } from '../../core/policies/auto.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import type { ReportName } from '../../core/record/columns.ts';
 import {

@@ -1,4 +1,4 @@
-import { AUTO, autoText } from '../../core/policies/auto.ts';
+import { AUTO, autoText } from '../../core/auto-policy.ts';
 import { unitOf } from '../../core/record/columns.ts';
 import { type Measure, measureNamed } from '../../sim/record/measures.ts';
 import { type BarMeasure, barsFigure, type Figure } from '../figures/index.ts';

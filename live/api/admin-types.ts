@@ -1,4 +1,4 @@
-import type { KeptGpus } from '../../core/gpus/kept.ts';
+import type { KeptGpus } from '../../core/state/kept.ts';
 import type { PinKind } from '../log/pins.ts';
 import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
 import type { ProcessState } from '../wire/messages.ts';

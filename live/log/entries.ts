@@ -1,5 +1,5 @@
-import type { GpuWork } from '../../core/gpus/kept.ts';
 import type { MemoryClaim } from '../../core/state/gpu.ts';
+import type { GpuWork } from '../../core/state/kept.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 import type { GracePeriod } from './grace-period.ts';
 

@@ -1,6 +1,6 @@
-import type { GpuWork, KeptGpus } from '../../core/gpus/kept.ts';
 import type { Message } from '../../core/raft/index.ts';
 import type { MemoryClaim } from '../../core/state/gpu.ts';
+import type { GpuWork, KeptGpus } from '../../core/state/kept.ts';
 import type { Grant, GrantRequest, HostEnvironment } from '../grants/grant.ts';
 import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
 import type { PinFields } from '../log/pins.ts';

@@ -1,5 +1,7 @@
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
+import { revisionOf } from '../../core/revisions/revisions.ts';
+import type { Revision } from '../../core/state/rules.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import { STREAMS, type Stream, uniform } from './draws.ts';
 import { drawLoad } from './gpu-load.ts';
@@ -24,13 +26,14 @@ export function allowsSharing({ commit }: Policy, config: Config): boolean {
 /** Whether the trace has batch jobs without measurements, which get whole GPUs under `shared`. */
 export function needsWholeGpus(trace: Trace, config: Config): boolean {
   if (config.gpuSharing !== 'managed' || jobNames(trace) === undefined) return false;
-  return config.schedulerRevision < 4 || trace.sessions.gpuMemoryMb === undefined;
+  return !revisionOf(config).measuresMemory || trace.sessions.gpuMemoryMb === undefined;
 }
 
 /** How notebooks use a shared GPU: as the trace has measured, or else drawn. */
 export class GpuHabits {
   readonly #trace: Trace;
   readonly #config: Config;
+  readonly #revision: Revision;
   readonly #traits: SessionTraits;
   /** true if the trace's cells are batch jobs, each of which loads its whole model */
   #hasJobs: boolean | undefined;
@@ -38,6 +41,7 @@ export class GpuHabits {
   constructor(trace: Trace, config: Config, traits: SessionTraits) {
     this.#trace = trace;
     this.#config = config;
+    this.#revision = revisionOf(config);
     this.#traits = traits;
   }
 
@@ -56,12 +60,12 @@ export class GpuHabits {
 
   /** Whether the trace gives the session's peak GPU memory, which 0.5.0 read as a model's size. */
   hasRecordedPeak(session: number): boolean {
-    return this.#config.schedulerRevision >= 4 && this.#traits.hasTracedSize(session);
+    return this.#revision.measuresMemory && this.#traits.hasTracedSize(session);
   }
 
   /** The number of GPU cells over which the notebook's memory grows to its full size. */
   growthCells(session: number): number {
-    this.#hasJobs ??= this.#config.schedulerRevision >= 4 && jobNames(this.#trace) !== undefined;
+    this.#hasJobs ??= this.#revision.measuresMemory && jobNames(this.#trace) !== undefined;
     // A trace does not say which cell reached the peak, so any cell may have.
     const isWholeAtOnce =
       this.#hasJobs || this.runsScripts(session) || this.hasRecordedPeak(session);
@@ -70,7 +74,8 @@ export class GpuHabits {
 
   /** Whether an untested import or an autograd graph forbids moving the notebook by choice. */
   stays(session: number): boolean {
-    return this.#draw(STREAMS.stays, session) < this.#config.stayingShare;
+    const isModelled = this.#config.gpuSharing === 'managed' && this.#revision.measuresMemory;
+    return isModelled && this.#draw(STREAMS.stays, session) < this.#config.stayingShare;
   }
 
   /** Whether the notebook works as with `!python train.py`, and keeps nothing on the GPU. */

@@ -1,9 +1,14 @@
-import { stoodStillMs } from '../../core/cells/suspension.ts';
 import type { Config } from '../../core/config/options.ts';
 import type { Effect, Fact } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../core/record/cell-row.ts';
-import { delayOf, type Execution, isUnderWay, STEP } from '../../core/state/execution.ts';
+import {
+  delayOf,
+  type Execution,
+  isUnderWay,
+  STEP,
+  stoodStillMs,
+} from '../../core/state/execution.ts';
 import type { State } from '../../core/state/state.ts';
 import { advanceTotals, type Totals } from '../../core/state/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';

@@ -1,6 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { type GpuHost, planHandover } from '../../core/gpus/handover.ts';
+import { type GpuHost, planHandover } from '../../core/allocation/handover.ts';
 import type { GpuProcess, MemoryClaim } from '../../core/state/gpu.ts';
 
 type Named = GpuProcess & { name: string };

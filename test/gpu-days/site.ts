@@ -3,7 +3,7 @@ import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { Effect, Execute } from '../../core/effects.ts';
 import type { CellSubmitted, Event } from '../../core/events.ts';
-import { occupiedMb } from '../../core/gpus/handover.ts';
+import { occupiedMb } from '../../core/gpus/booking.ts';
 import { agreesWithState } from '../../core/gpus/processes.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { shared } from '../../core/policies/shared.ts';

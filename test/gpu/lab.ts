@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as assert from 'uvu/assert';
-import type { KeptGpus } from '../../core/gpus/kept.ts';
+import type { KeptGpus } from '../../core/state/kept.ts';
 import type { GpuMemoryUse } from '../../live/wire/gpu-memory.ts';
 import { type Running, textOf } from '../live/e2e/notebook-client.ts';
 import { pythonWithTorch } from './device.ts';

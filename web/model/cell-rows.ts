@@ -1,7 +1,12 @@
-import { stoodStillMs } from '../../core/cells/suspension.ts';
 import { refusalOf } from '../../core/hosts/admission.ts';
 import { REFUSALS, type Refusal } from '../../core/reasons.ts';
-import { type Execution, enterStep, STEP, STEPS } from '../../core/state/execution.ts';
+import {
+  type Execution,
+  enterStep,
+  STEP,
+  STEPS,
+  stoodStillMs,
+} from '../../core/state/execution.ts';
 import type { State } from '../../core/state/state.ts';
 import type { CellView } from './view.ts';
 

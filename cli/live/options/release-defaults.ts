@@ -1,7 +1,8 @@
 // Applies the table of live/site-defaults.ts to a site. cluster.json holds the values in force,
 // which older versions and local agents read, and names those that the operator chose.
+
+import { AUTO, autoPolicy } from '../../../core/auto-policy.ts';
 import { NbosError } from '../../../core/errors.ts';
-import { AUTO, autoPolicy } from '../../../core/policies/auto.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
 import { shared } from '../../../core/policies/shared.ts';
 import type { NewerDefaults } from '../../../live/api/admin-types.ts';

@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
+import { AUTO } from '../../../core/auto-policy.ts';
 import { FAIR_SHARE_OPTIONS } from '../../../core/config/fair-share-options.ts';
 import type { Option } from '../../../core/config/option.ts';
 import type { Config } from '../../../core/config/options.ts';
-import { AUTO } from '../../../core/policies/auto.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/api/admin-types.ts';
 import { QUOTAS } from '../../../live/api/quotas.ts';
 import { DEPRECATED_OPTIONS, type GivenLimits } from '../../../live/options.ts';

@@ -1,5 +1,5 @@
-import type { GpuWork, KeptGpus } from '../../../core/gpus/kept.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
+import type { GpuWork, KeptGpus } from '../../../core/state/kept.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import type { Outsider } from './ledger/gpu-meter.ts';
 import type { Asked, Described, Taken } from './ledger/records.ts';

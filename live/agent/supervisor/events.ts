@@ -1,4 +1,4 @@
-import type { GpuWork } from '../../../core/gpus/kept.ts';
+import type { GpuWork } from '../../../core/state/kept.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { Violation } from '../gpu/kernel-devices.ts';

@@ -1,5 +1,5 @@
-import type { GpuWork } from '../../../core/gpus/kept.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
+import type { GpuWork } from '../../../core/state/kept.ts';
 import type { StartEntry, SubmitEntry } from '../../log/entries.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import type { SuspendAnswer } from '../../wire/messages.ts';

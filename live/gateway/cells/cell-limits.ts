@@ -1,5 +1,5 @@
-import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
+import { stoodStillMs } from '../../../core/state/execution.ts';
 import { workOf } from '../../api/job-types.ts';
 import { Periodic } from '../../async/periodic.ts';
 import { streamNote } from '../../jupyter/headers.ts';

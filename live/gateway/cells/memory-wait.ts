@@ -1,13 +1,13 @@
-import { sharesGpu } from '../../../core/gpus/choice.ts';
-import { occupies, roomMb } from '../../../core/gpus/handover.ts';
 import {
   type Candidate,
   candidatesOfCell,
   claimOf,
   sizeMb,
-} from '../../../core/sharing/candidates.ts';
-import { isNewcomer } from '../../../core/sharing/offers.ts';
-import { MAX_JOBS_PER_GPU, sweepMb, sweepReadyAt } from '../../../core/sharing/sweeps.ts';
+} from '../../../core/allocation/candidates.ts';
+import { isNewcomer } from '../../../core/allocation/offers.ts';
+import { MAX_JOBS_PER_GPU, sweepMb, sweepReadyAt } from '../../../core/allocation/sweeps.ts';
+import { occupies, roomMb } from '../../../core/gpus/booking.ts';
+import { sharesGpu } from '../../../core/gpus/choice.ts';
 import type { Execution } from '../../../core/state/execution.ts';
 import { hasCuda, isShareable } from '../../../core/state/gpu.ts';
 import { canShare } from '../../../core/state/host.ts';

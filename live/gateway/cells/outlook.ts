@@ -1,6 +1,7 @@
-import { gpusToResume, isUnparkable } from '../../../core/cells/suspension.ts';
+import { isUnparkable } from '../../../core/cells/suspension.ts';
 import { priorityOf, shareOfCell, standingOf } from '../../../core/fair-share/ranks.ts';
-import { hasRoom, outranks, verdictOn } from '../../../core/fair-share/victims.ts';
+import { hasRoom, outranks, verdictOn } from '../../../core/fair-share/time-slices.ts';
+import { gpusToResume } from '../../../core/gpus/choice.ts';
 import { stuckGpus } from '../../../core/gpus/stuck.ts';
 import type { Execution } from '../../../core/state/execution.ts';
 import { devicesOf } from '../../../core/state/host.ts';

@@ -1,6 +1,5 @@
-import { stoodStillMs } from '../../../core/cells/suspension.ts';
 import { formatDuration } from '../../../core/config/duration.ts';
-import { type Execution, isLeasedLate } from '../../../core/state/execution.ts';
+import { type Execution, isLeasedLate, stoodStillMs } from '../../../core/state/execution.ts';
 import { workOf } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { notice } from '../delivery/answers.ts';

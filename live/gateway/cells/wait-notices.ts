@@ -1,4 +1,4 @@
-import { awaitsPinned } from '../../../core/cells/election.ts';
+import { awaitsPinned } from '../../../core/allocation/election.ts';
 import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { type Execution, isUnderWay } from '../../../core/state/execution.ts';

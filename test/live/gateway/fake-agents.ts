@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { KeptGpus } from '../../../core/gpus/kept.ts';
+import type { KeptGpus } from '../../../core/state/kept.ts';
 import { forkedState } from '../../../live/agent/undo/fork.ts';
 import { JOB_SESSION } from '../../../live/api/job-types.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';

@@ -1,4 +1,4 @@
-import type { KeptGpus } from '../../../core/gpus/kept.ts';
+import type { KeptGpus } from '../../../core/state/kept.ts';
 import type { GpuReport } from '../../../live/wire/gpu-memory.ts';
 
 const RESERVED_MB = 256;

@@ -1,4 +1,4 @@
-import { EFFORT, survey, type WayOut } from '../../../../core/gpus/giving-way.ts';
+import { EFFORT, survey, type WayOut } from '../../../../core/allocation/evict.ts';
 import type { GpuProcess } from '../../../../core/state/gpu.ts';
 import type { Asked, Lease, LedgerSettings, ProcessRecord, Taken } from './records.ts';
 

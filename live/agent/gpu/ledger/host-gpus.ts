@@ -1,13 +1,13 @@
+import { displacedBy, type WayOut, wayOut } from '../../../../core/allocation/evict.ts';
+import { type GpuHost, type Handover, planHandover } from '../../../../core/allocation/handover.ts';
 import { bookingOf, contextMbOf } from '../../../../core/gpus/booking.ts';
-import { displacedBy, type WayOut, wayOut } from '../../../../core/gpus/giving-way.ts';
-import { type GpuHost, type Handover, planHandover } from '../../../../core/gpus/handover.ts';
-import type { KeptGpus } from '../../../../core/gpus/kept.ts';
 import {
   type GpuProcess,
   hasCuda,
   isShareable,
   type MemoryClaim,
 } from '../../../../core/state/gpu.ts';
+import type { KeptGpus } from '../../../../core/state/kept.ts';
 import { GpuChoice } from './gpu-choice.ts';
 import type {
   Asked,

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { contextMbOf, SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
-import { roomMb } from '../../../../core/gpus/handover.ts';
+import { contextMbOf, roomMb, SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
 import { isShareable } from '../../../../core/state/gpu.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpus } from './host-gpus.ts';

@@ -1,5 +1,5 @@
-import type { Handover } from '../../../../core/gpus/handover.ts';
-import type { GpuWork } from '../../../../core/gpus/kept.ts';
+import type { Handover } from '../../../../core/allocation/handover.ts';
+import type { GpuWork } from '../../../../core/state/kept.ts';
 import type { KernelOnGpus } from './records.ts';
 
 /** How a process is asked to give way. `trim` empties its cache. */

@@ -1,5 +1,4 @@
-import { CONTEXT_ROOM_MB } from '../../../../core/gpus/booking.ts';
-import { roomMb } from '../../../../core/gpus/handover.ts';
+import { CONTEXT_ROOM_MB, roomMb } from '../../../../core/gpus/booking.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpus } from './host-gpus.ts';
 import type { SharedGpus } from './shared-gpus.ts';

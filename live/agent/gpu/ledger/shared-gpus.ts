@@ -1,8 +1,13 @@
-import { promisedMb, SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
+import {
+  occupiedMb,
+  occupies,
+  promisedMb,
+  roomMb,
+  SHORT_CELL_MS,
+} from '../../../../core/gpus/booking.ts';
 import { Debts } from '../../../../core/gpus/debts.ts';
-import { occupiedMb, occupies, roomMb } from '../../../../core/gpus/handover.ts';
-import type { KeptGpus } from '../../../../core/gpus/kept.ts';
 import { isShareable, type MemoryClaim } from '../../../../core/state/gpu.ts';
+import type { KeptGpus } from '../../../../core/state/kept.ts';
 import type { GpuMemoryUse } from '../../../wire/gpu-memory.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpus } from './host-gpus.ts';

@@ -1,7 +1,7 @@
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
+import { autoPolicy } from '../../../../core/auto-policy.ts';
 import { NbosError } from '../../../../core/errors.ts';
-import { autoPolicy } from '../../../../core/policies/auto.ts';
 import { batchFcfs } from '../../../../core/policies/batch-fcfs.ts';
 import { lcp } from '../../../../core/policies/lcp.ts';
 import { reservation } from '../../../../core/policies/reservation.ts';

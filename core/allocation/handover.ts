@@ -1,14 +1,15 @@
+import { contextMbOf, occupiedMb, occupies, roomMb } from '../gpus/booking.ts';
 import { shared } from '../policies/shared.ts';
 import {
-  type GpuMemory,
+  type Demand,
+  type DemandRule,
+  type GpuOccupancy,
   type GpuProcess,
   hasCuda,
-  isOnGpu,
   isShareable,
   type MemoryClaim,
 } from '../state/gpu.ts';
-import { contextMbOf } from './booking.ts';
-import { byLoss, displacedBy, wayOut } from './giving-way.ts';
+import { byLoss, displacedBy, wayOut } from './evict.ts';
 
 /**
  * Plans the handover of GPUs to a cell. The scheduler calls `planHandover` with its own records and
@@ -38,10 +39,8 @@ export interface Step<P> {
 const TO_PARK: readonly StepKind[] = ['copy', 'park', 'save'];
 const TO_END: readonly StepKind[] = ['copy', 'save', 'end'];
 
-/** A host's GPUs and the kernel processes on them. */
-export interface GpuHost<P> {
-  readonly gpus: readonly GpuMemory[];
-  readonly processes: readonly P[];
+/** A host as `planHandover` needs it. */
+export interface GpuHost<P> extends GpuOccupancy<P> {
   /** host memory that parked processes may fill; -1 if the host cannot park */
   readonly parkedBudgetMb: number;
   /** whether a parked process can be restored on other GPUs */
@@ -49,21 +48,11 @@ export interface GpuHost<P> {
   /** sorts the processes that could give way on a shared GPU; by default the longest idle first */
   readonly order?: ((a: P, b: P) => number) | undefined;
   /** replaces `demandOf` where a run of an earlier revision is repeated */
-  readonly demandOf?: typeof demandOf | undefined;
-}
-
-/** The memory of a GPU that a process should find, including what it holds there. */
-export interface Demand {
-  /** idle neighbours are trimmed and parked for this much */
-  readonly wantedMb: number;
-  /** idle neighbours are ended for this much, and running ones are waited for */
-  readonly neededMb: number;
-  /** the cell waits for this much even where idle neighbours that cannot give way have it */
-  readonly minMb: number;
+  readonly demandOf?: DemandRule | undefined;
 }
 
 function demandOf(
-  { gpus }: Pick<GpuHost<GpuProcess>, 'gpus' | 'processes'>,
+  { gpus }: GpuOccupancy,
   own: GpuProcess,
   gpu: number,
   { needMb, spareMb }: MemoryClaim,
@@ -98,7 +87,7 @@ export function planHandover<P extends GpuProcess>(
   gpus: readonly number[],
   claim?: MemoryClaim,
 ): Handover<P> {
-  const plan = new Plan(host, own);
+  const plan = new HandoverBuilder(host, own);
   const isSameCount = own.cards.length === gpus.length;
   const isHome = isSameCount && gpus.every((gpu) => own.cards.includes(gpu));
   const canMove = isSameCount && own.state === 'parked' && host.parkedMoves;
@@ -111,32 +100,8 @@ export function planHandover<P extends GpuProcess>(
   return { steps: plan.steps, blockers: plan.blockers, isShort: plan.isShort };
 }
 
-/** Whether the process has memory on the GPU, or a running cell that may put some there. */
-export function occupies(proc: GpuProcess, gpu: number): boolean {
-  return (isOnGpu(proc) || proc.claim !== undefined) && proc.cards.includes(gpu);
-}
-
-/** The memory that the process uses or was promised on each GPU that it occupies. */
-export function occupiedMb({ keptMb, cards, claim }: GpuProcess): number {
-  return Math.max(Math.ceil(keptMb / cards.length), claim?.needMb ?? 0);
-}
-
-/**
- * The GPU's memory that the process `own` can use without taking any from other processes. A host
- * caps a shared cell at this amount. It is negative if the promises exceed the GPU's size.
- */
-export function roomMb(
-  { gpus, processes }: Pick<GpuHost<GpuProcess>, 'gpus' | 'processes'>,
-  gpu: number,
-  own?: GpuProcess,
-): number {
-  let mb = gpus[gpu]!.memoryMb - gpus[gpu]!.outsideMb;
-  for (const other of processes) if (other !== own && occupies(other, gpu)) mb -= occupiedMb(other);
-  return mb;
-}
-
 /** A handover while it is planned. It changes no process. */
-class Plan<P extends GpuProcess> {
+class HandoverBuilder<P extends GpuProcess> {
   readonly steps: Step<P>[] = [];
   readonly blockers: P[] = [];
   isShort = false;

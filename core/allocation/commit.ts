@@ -1,23 +1,64 @@
 import type { GpuPlan } from '../effects.ts';
+import { bookingOf, occupies } from '../gpus/booking.ts';
+import { gpusFor } from '../gpus/choice.ts';
+import { endProcess, newProcess, noteProcess, setGpus } from '../gpus/processes.ts';
+import { holdGpus } from '../gpus/stuck.ts';
 import type { Execution } from '../state/execution.ts';
 import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
+import { allocate, allocateShared, holdDevices } from '../state/ledger.ts';
 import { markHost, markSharedGpus } from '../state/marks.ts';
+import type { Plan } from '../state/plan.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { bookingOf } from './booking.ts';
-import { gpusFor } from './choice.ts';
-import { type GpuHost, type Handover, occupies, planHandover, type Step } from './handover.ts';
-import { parkedBudgetMb } from './parking.ts';
-import { endProcess, newProcess, setGpus } from './processes.ts';
-import { demandByPeak } from './revision3.ts';
-import { holdGpus } from './stuck.ts';
-import { orderOf } from './views.ts';
+import { type Handover, planHandover, type Step } from './handover.ts';
+import { displaced, gpuHostOf } from './host-view.ts';
+import { chooseGpus, gpusHeldFor } from './whole-gpus.ts';
 
-// Plans which processes must leave the GPUs of a cell that starts or resumes, and updates the
-// scheduler's records as if they had already left.
+/** Carries out the planner's decisions in the scheduler's state. */
 
 const AS_IT_IS: GpuPlan = { start: 'kept', steps: [] };
+
+/** Allocates the planned GPUs to the cell. The caller then starts, resumes or migrates it. */
+export function commit(state: State, cell: Execution, plan: Plan): void {
+  const host = state.hosts[plan.host]!;
+  const session = state.sessions[cell.session]!;
+  if (plan.claim === undefined) {
+    if (cell.need.gpuMillis > 0 || cell.state === 'suspended')
+      releaseHeldGpus(state, host, session.replicas[plan.replica]?.container ?? -1);
+    allocate(state, cell, host, plan.devices);
+    return;
+  }
+  allocateShared(state, cell, host, devicesIn(plan.devices)[0]!, plan.claim);
+  if (cell.state === 'suspended') return;
+  if (plan.isOverflow) host.overflowedAt = state.now;
+  state.memory.started?.(gpuUseOf(session));
+}
+
+/** Frees the GPUs that count as allocated to the container's process, so that its cell gets them. */
+function releaseHeldGpus(state: State, host: Host, container: number): void {
+  const held = host.heldDevices === 0 ? 0 : gpusHeldFor(host, processIn(host, container));
+  if (held === 0) return;
+  holdDevices(state, host, host.heldDevices & ~held);
+  markHost(state, host.id);
+}
+
+/**
+ * Chooses a cell's GPUs again, because they were allocated before its replica migrated. Returns
+ * false if a busy or stuck process occupies the chosen GPUs.
+ */
+export function chooseAgain(state: State, host: Host, execution: Execution): boolean {
+  if (!state.keepsGpus || execution.devices === 0) return true;
+  host.freeDevices |= execution.devices;
+  releaseHeldGpus(state, host, execution.container);
+  execution.devices = chooseGpus(state, host, execution.container, execution);
+  host.freeDevices &= ~execution.devices;
+  markHost(state, host.id);
+  return !host.processes.some(
+    ({ devices, state: at, isBusy }) =>
+      (devices & execution.devices) !== 0 && at !== 'parked' && (isBusy || at === 'stuck'),
+  );
+}
 
 /**
  * Records that a cell starts on its GPUs. Returns which other kernels must leave those GPUs, and
@@ -79,25 +120,6 @@ function enterRun(
   return claim === undefined ? plan : { start: plan.start, steps: plan.steps, claim };
 }
 
-/** The host as `planHandover` needs it. */
-export function gpuHostOf(
-  state: State,
-  host: Host,
-  processes: readonly TrackedProcess[] = host.processes,
-): GpuHost<TrackedProcess> {
-  const { gpus } = host;
-  const { parkedMoves } = state.config;
-  const demandOf = state.lendsMemory ? undefined : demandByPeak;
-  return {
-    gpus,
-    processes,
-    parkedBudgetMb: parkedBudgetMb(state, host),
-    parkedMoves,
-    demandOf,
-    order: orderOf(state),
-  };
-}
-
 /** Changes the records of the host's processes as the handover will change the processes. */
 function assumeHandover(
   state: State,
@@ -137,4 +159,22 @@ function startOf(own: TrackedProcess, steps: readonly Step<TrackedProcess>[]): G
   if (!hasCuda(own)) return own.state === 'ended' ? 'reloaded' : 'new';
   if (steps.some(({ kind }) => kind === 'load')) return 'rebuilt';
   return own.state === 'parked' ? 'restored' : 'kept';
+}
+
+/**
+ * Records that a suspended cell's GPU state has moved to host memory. If that memory is short,
+ * records the end of idle processes that also keep their GPU state there.
+ */
+export function parkSuspended(state: State, host: Host, execution: Execution, usedMb: number) {
+  const proc = processIn(host, execution.container);
+  if (proc === undefined) return;
+  const { devices } = execution.turn!;
+  if ((proc.devices & devices) !== devices) setGpus(proc, devicesIn(devices));
+  noteProcess(state, host, proc.container, { usedMb, canPark: true, canRestart: false });
+  for (const each of displaced(state, host, proc) ?? []) {
+    endProcess(each, 'ended');
+    state.totals.restarts++;
+  }
+  proc.state = 'parked';
+  state.totals.parkings++;
 }

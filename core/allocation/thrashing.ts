@@ -1,6 +1,4 @@
-import { withMarginMb } from '../gpus/booking.ts';
-import { type Handover, roomMb } from '../gpus/handover.ts';
-import { gpuHostOf } from '../gpus/taking.ts';
+import { roomMb, withMarginMb } from '../gpus/booking.ts';
 import type { Execution } from '../state/execution.ts';
 import { type Crowd, hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
@@ -8,7 +6,8 @@ import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, cellsOn, expectedMs } from './candidates.ts';
 import { reloadMs, saversOn, swapMs } from './costs.ts';
-import { memoryRules } from './need.ts';
+import type { Handover } from './handover.ts';
+import { gpuHostOf } from './host-view.ts';
 
 /** Makes cells wait where swapping processes would cost more than the work that it allows. */
 
@@ -97,7 +96,7 @@ function crowdOn(state: State, host: Host): Crowd | undefined {
 }
 
 function sizeMb(state: State, proc: TrackedProcess, typical: TrackedProcess): number {
-  const rules = memoryRules(state);
+  const rules = state.memory;
   const use = gpuUseOf(state.sessions[proc.session]!);
   const mb = proc.keptMb || rules.sizeMb(use);
   return rules.isGrowing && (mb === 0 || rules.isGrowing(use)) ? Math.max(mb, typical.keptMb) : mb;
@@ -112,7 +111,7 @@ function inLineSince(state: State, cell: Execution, { overflowedAt = 0 }: Host):
 function typicalOf(state: State, processes: readonly TrackedProcess[]): TrackedProcess | undefined {
   const known = processes.filter(hasCuda).sort((a, b) => a.keptMb - b.keptMb);
   const settled = known.filter(
-    ({ session }) => !memoryRules(state).isGrowing?.(gpuUseOf(state.sessions[session]!)),
+    ({ session }) => !state.memory.isGrowing?.(gpuUseOf(state.sessions[session]!)),
   );
   const sample = settled.length > 0 ? settled : known;
   return sample[Math.floor(sample.length / 2)];
@@ -131,7 +130,7 @@ function capacityMb(
   // One process on each GPU must have room for its peak, or every cell would evict a neighbour.
   const peakMb = Math.max(
     keptMb,
-    withMarginMb(memoryRules(state).sizeMb(gpuUseOf(state.sessions[session]!))),
+    withMarginMb(state.memory.sizeMb(gpuUseOf(state.sessions[session]!))),
   );
   for (const { memoryMb } of host.gpus)
     mb += keptMb * (1 + Math.floor(Math.max(0, memoryMb - peakMb) / keptMb));

@@ -1,7 +1,7 @@
+import { isDueElseWake } from '../sharing/review.ts';
 import type { Execution } from '../state/execution.ts';
+import type { Wait } from '../state/plan.ts';
 import type { State } from '../state/state.ts';
-import type { Offer } from './offers.ts';
-import { isDueElseWake } from './review.ts';
 
 /** Spares a site that shares GPUs from planning for every waiting cell at every event. */
 
@@ -18,12 +18,20 @@ export function isUnaffected(state: State, cell: Execution, changed: readonly nu
   return !state.sessions[cell.session]!.replicas.some(({ host }) => changed.includes(host));
 }
 
-/** Postpones the next attempt to start a waiting cell if no GPU will be ready for it soon. */
-export function backOff({ now, lendsMemory }: State, cell: Execution, offer?: Offer): void {
-  const isFarOff = lendsMemory && offer !== undefined && offer.readyAt > now + LONG_WAIT_MS;
+/** Records the planner's latest answer, and sets the timer of a wait that ends by itself. */
+export function noteWait(state: State, cell: Execution, wait: Wait | undefined): void {
+  const { now, lendsMemory } = state;
+  // A policy's 'wait' holds until the clock advances. Otherwise two cells could loop for ever, each
+  // reserving a GPU and then refusing it.
+  if (wait?.reason === 'policy') cell.deferredAt = now;
+  else if (cell.deferredAt !== now) cell.deferredAt = undefined;
+  if (wait?.reason === 'no-memory' || wait === undefined) cell.nextTry = undefined;
+  if (wait?.reason !== 'too-soon') return;
+  isDueElseWake(state, state.hosts[wait.host]!, wait.until);
   // Cells are retried at the same moments, so that they keep their order.
   const at = now - (now % RETRY_MS) + RETRY_MS;
-  cell.nextTry = isFarOff ? { at, host: offer.candidate.host.id } : undefined;
+  const isFarOff = lendsMemory && wait.until > now + LONG_WAIT_MS;
+  cell.nextTry = isFarOff ? { at, host: wait.host } : undefined;
 }
 
 /** Whether the next attempt to start the cell is postponed. If so, sets a timer for it. */

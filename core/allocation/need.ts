@@ -1,12 +1,18 @@
-import { bookingOf, CONTEXT_ROOM_MB, contextMbOf, withMarginMb } from '../gpus/booking.ts';
-import { occupiedMb, occupies } from '../gpus/handover.ts';
-import { type KeptGpus, neededMbOf, type ProcessFacts } from '../gpus/kept.ts';
+import {
+  bookingOf,
+  CONTEXT_ROOM_MB,
+  contextMbOf,
+  occupiedMb,
+  occupies,
+  withMarginMb,
+} from '../gpus/booking.ts';
 import { loadEstimateMs } from '../gpus/own-gpu.ts';
-import { PEAK_RULES } from '../gpus/revision3.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
+import { neededMbOf } from '../state/kept.ts';
 import { markHost } from '../state/marks.ts';
+import type { MemoryRules } from '../state/rules.ts';
 import { type GpuUse, gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { MAX_MEASURING_MS, sweepMb } from './sweeps.ts';
@@ -18,35 +24,15 @@ const PROMISE_MS = 60_000;
 /** Idle neighbours keep this part of a GPU beside a cell that failed for an unknown reason. */
 const IDLE_SHARE = 0.25;
 
-/** The rules that differ between revisions of the scheduler. */
-interface MemoryRules {
-  /** The memory that the cell gets if it starts on this GPU in the process `proc`. */
-  claimOf(
-    state: State,
-    cell: Execution,
-    host: Host,
-    gpu: number,
-    proc: TrackedProcess,
-  ): MemoryClaim;
-  /** The memory that the notebook would need on another GPU; 0 if unknown. */
-  sizeMb(use: GpuUse): number;
-  wantsLargest(state: State, use: GpuUse, cell: Execution | undefined): boolean;
-  /** Updates what a running cell books. Returns when that changes by itself, or -1. */
-  rebook(state: State, cell: Execution, proc: TrackedProcess): number;
-  observed(state: State, proc: TrackedProcess, kept: KeptGpus): void;
-  ended(use: GpuUse, proc: TrackedProcess | undefined, keeps: ProcessFacts | undefined): void;
-  /** The user has restarted the kernel. */
-  reset(use: GpuUse): void;
-  isGrowing?(use: GpuUse): boolean;
-  started?(use: GpuUse): void;
-  exhausted?(use: GpuUse): void;
-}
-
-const MEASURED_RULES: MemoryRules = {
+export const MEASURED_RULES: MemoryRules<State> = {
+  sharesJobs: true,
+  asksForRoom: true,
   claimOf,
   sizeMb: ({ neededMb = 0 }) => neededMb,
   wantsLargest: (_state, _use, cell) => cell?.repeat === 'keeps-lacking-memory',
   rebook,
+  knows: ({ neededMb, load }, proc, kept) =>
+    neededMb === neededMbOf(kept) && proc?.cacheMb === kept.cacheMb && (kept.load ?? load) === load,
   observed(state, proc, kept) {
     const session = state.sessions[proc.session]!;
     gpuUseOf(session).neededMb = neededMbOf(kept);
@@ -61,10 +47,6 @@ const MEASURED_RULES: MemoryRules = {
     use.neededMb = 0;
   },
 };
-
-export function memoryRules({ lendsMemory }: State): MemoryRules {
-  return lendsMemory ? MEASURED_RULES : PEAK_RULES;
-}
 
 function claimOf(
   state: State,

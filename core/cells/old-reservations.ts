@@ -1,10 +1,11 @@
+import { holdsGpus } from '../fair-share/time-slices.ts';
 import { endExecutionReservations, reserveForExecution } from '../hosts/reservations.ts';
 import type { Execution } from '../state/execution.ts';
 import { devicesIn, type Gpu } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
 import { markHost } from '../state/marks.ts';
 import { fact, type State } from '../state/state.ts';
-import { holdsGpus, type Preemption } from './victims.ts';
+import type { Preemption } from './old-victims.ts';
 
 /**
  * What one pass of preemption keeps for each waiting cell. A site that shares GPUs reserves GPUs,

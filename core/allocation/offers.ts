@@ -1,13 +1,14 @@
 import { contextMbOf } from '../gpus/booking.ts';
-import { type Handover, planHandover, type Step } from '../gpus/handover.ts';
-import { gpuHostOf } from '../gpus/taking.ts';
+import { isOffGpu } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { type Candidate, cellsOn, claimOf, expectedMs, isOffGpu, isOpenTo } from './candidates.ts';
+import { type Candidate, cellsOn, claimOf, expectedMs, isOpenTo } from './candidates.ts';
 import { moveMs, unsavedMs } from './costs.ts';
+import { type Handover, planHandover, type Step } from './handover.ts';
+import { gpuHostOf } from './host-view.ts';
 import { sweepReadyAt } from './sweeps.ts';
 import { evictionAt, overflowsAt, waitingSince } from './thrashing.ts';
 

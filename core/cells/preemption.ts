@@ -1,16 +1,16 @@
-import { suspend } from '../cells/suspension.ts';
+import { candidatesOfCell } from '../allocation/candidates.ts';
+import { haveSameUser, isJobInLine } from '../fair-share/jobs.ts';
+import { awaitsTurnTimer } from '../fair-share/ranks.ts';
+import { maxMbOf } from '../fair-share/time-slices.ts';
 import { sharesGpu } from '../gpus/choice.ts';
-import { candidatesOfCell } from '../sharing/candidates.ts';
-import { isUnaffected } from '../sharing/retries.ts';
 import { type Execution, isDeferred } from '../state/execution.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
-import { haveSameUser, isJobInLine } from './jobs.ts';
-import { awaitsTurnTimer } from './ranks.ts';
-import { Reservations } from './reservations.ts';
-import { preemptionForMemory } from './shared-gpu.ts';
-import { maxMbOf } from './victims.ts';
-import { preemptionForWholeGpus } from './whole-gpus.ts';
+import { Reservations } from './old-reservations.ts';
+import { preemptionForMemory } from './old-shared.ts';
+import { preemptionForWholeGpus } from './old-whole.ts';
+import { isUnaffected } from './retries.ts';
+import { suspend } from './suspension.ts';
 
 /** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
 const MAX_CLAIMANTS = 64;

@@ -1,4 +1,4 @@
-import { roomMb } from '../gpus/handover.ts';
+import { roomMb } from '../gpus/booking.ts';
 import { endProcess } from '../gpus/processes.ts';
 import { minBy } from '../min-by.ts';
 import type { Execution } from '../state/execution.ts';

@@ -1,5 +1,5 @@
 import { blocksDrain } from '../gpus/own-gpu.ts';
-import { newProcess } from '../gpus/processes.ts';
+import { isOffGpu, newProcess } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import {
@@ -13,7 +13,6 @@ import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
 import { gpuUseOf, isBeingMoved, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { memoryRules } from './need.ts';
 
 /** Lists the GPUs that a notebook could use, and what runs on them. */
 
@@ -62,7 +61,7 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
       if (!isMove || !isTied) candidates.push({ replica, host, gpu, proc, isMove });
     }
   }
-  const rules = memoryRules(state);
+  const rules = state.memory;
   const use = gpuUseOf(session);
   const largestMb = candidates.reduce((max, each) => Math.max(max, sizeMb(each)), 0);
   const wantsLargest = rules.wantsLargest(state, use, cell);
@@ -76,7 +75,7 @@ export function claimOf(
   cell: Execution,
   { host, gpu, proc }: Candidate,
 ): MemoryClaim {
-  return memoryRules(state).claimOf(state, cell, host, gpu, proc);
+  return state.memory.claimOf(state, cell, host, gpu, proc);
 }
 
 export function sizeMb({ host, gpu }: Candidate): number {
@@ -112,11 +111,4 @@ export function longCellsOn(state: State, host: Host, gpu: number): number {
   const isLong = (cell: Execution): boolean =>
     expectedMs(state, cell) >= LONG_CELL_MS && !isOffGpu(state, cell);
   return cellsOn(state, host, gpu).filter(isLong).length;
-}
-
-/** Whether the cell has long had a share of a GPU and holds nothing there, like an idle prompt. */
-export function isOffGpu({ lendsMemory, hosts, now }: State, cell: Execution): boolean {
-  if (!lendsMemory || cell.claim === undefined || now - cell.executedAt < LONG_CELL_MS)
-    return false;
-  return !hasCuda(processIn(hosts[cell.ranOn]!, cell.container));
 }

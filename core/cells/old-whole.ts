@@ -1,7 +1,13 @@
-import { canBeginMove } from '../cells/serve.ts';
-import { gpusToResume } from '../cells/suspension.ts';
-import { awaitedGpus, isMovable, suits } from '../gpus/choice.ts';
-import { occupies } from '../gpus/handover.ts';
+import { standingOf } from '../fair-share/ranks.ts';
+import {
+  type Consent,
+  givesWayAtOnce,
+  holdsGpus,
+  servedMs,
+  verdictFor,
+} from '../fair-share/time-slices.ts';
+import { occupies } from '../gpus/booking.ts';
+import { awaitedGpus, gpusToResume, isMovable, suits } from '../gpus/choice.ts';
 import { awaitsOwnGpu } from '../gpus/own-gpu.ts';
 import { parkedBudgetMb } from '../gpus/parking.ts';
 import { stuckProcesses } from '../gpus/stuck.ts';
@@ -22,18 +28,8 @@ import {
 import { copyVector, fitsIn } from '../state/resources.ts';
 import { isBeingMoved, isUsable } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { standingOf } from './ranks.ts';
-import {
-  type Consent,
-  fewestVictims,
-  givesWayAtOnce,
-  holdsGpus,
-  type Preemption,
-  processesWithout,
-  servedMs,
-  type Victims,
-  verdictFor,
-} from './victims.ts';
+import { fewestVictims, type Preemption, processesWithout, type Victims } from './old-victims.ts';
+import { canBeginMove } from './serve.ts';
 
 /** Finds the cheapest preemption for a cell that needs whole GPUs. */
 

@@ -1,5 +1,4 @@
 import { askExecutor } from '../asking/choices.ts';
-import { isRevised } from '../config/config.ts';
 import { warmGpuMillis } from '../gpus/between-cells.ts';
 import { hasRoomFor, shutOut } from '../gpus/own-gpu.ts';
 import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
@@ -72,7 +71,7 @@ export function chooseExecutor(state: State, session: Session, execution: Execut
  * would discard that state and free nothing.
  */
 function staysWithModel(state: State, session: Session, { need, moves }: Execution): boolean {
-  if (need.gpuMillis > 0 || moves || !isRevised(state.config)) return false;
+  if (need.gpuMillis > 0 || moves || !state.revision.tracksModels) return false;
   const { host, container } = session.replicas[session.lastReplica]!;
   return hasCuda(processIn(state.hosts[host]!, container));
 }

@@ -1,11 +1,12 @@
 // `auto` is a rule that picks a built-in policy for a cluster. Runs and journals record the pick.
 
-import { hostBoundsOf, resolveConfig } from '../config/config.ts';
-import type { PartialConfig } from '../config/options.ts';
-import { ahead } from './ahead.ts';
-import { fair } from './fair.ts';
-import type { Policy } from './policy.ts';
-import { shared } from './shared.ts';
+import { hostBoundsOf, resolveConfig } from './config/config.ts';
+import type { PartialConfig } from './config/options.ts';
+import { ahead } from './policies/ahead.ts';
+import { fair } from './policies/fair.ts';
+import type { Policy } from './policies/policy.ts';
+import { shared } from './policies/shared.ts';
+import { revisionOf } from './revisions/revisions.ts';
 
 export const AUTO = {
   name: 'auto',
@@ -17,7 +18,7 @@ export function autoPolicy(...layers: readonly PartialConfig[]): Policy {
   const config = resolveConfig(ahead.defaults, { gpuSharing: 'managed' }, ...layers);
   const { min, max } = hostBoundsOf(config);
   if (min < max && config.scaling !== 'none') return ahead;
-  return config.gpuSharing === 'none' || config.schedulerRevision < 3 ? fair : shared;
+  return config.gpuSharing === 'none' || !revisionOf(config).sharesByDefault ? fair : shared;
 }
 
 /** Tells the user which policy `auto` chose, and why. */

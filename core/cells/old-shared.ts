@@ -1,22 +1,15 @@
-import { planHandover } from '../gpus/handover.ts';
-import { gpuHostOf } from '../gpus/taking.ts';
+import { type Candidate, cellsOn, claimOf } from '../allocation/candidates.ts';
+import { planHandover } from '../allocation/handover.ts';
+import { gpuHostOf } from '../allocation/host-view.ts';
+import { leaveAt, startAt } from '../allocation/offers.ts';
+import { overflowsAt } from '../allocation/thrashing.ts';
+import { standingOf } from '../fair-share/ranks.ts';
+import { type Consent, holdsGpus, verdictFor } from '../fair-share/time-slices.ts';
 import { minBy } from '../min-by.ts';
-import { type Candidate, cellsOn, claimOf } from '../sharing/candidates.ts';
-import { leaveAt, startAt } from '../sharing/offers.ts';
-import { overflowsAt } from '../sharing/thrashing.ts';
 import type { Execution } from '../state/execution.ts';
 import type { Gpu } from '../state/gpu.ts';
 import type { State } from '../state/state.ts';
-import { standingOf } from './ranks.ts';
-import {
-  type Consent,
-  fewestVictims,
-  holdsGpus,
-  type Preemption,
-  processesWithout,
-  type Victims,
-  verdictFor,
-} from './victims.ts';
+import { fewestVictims, type Preemption, processesWithout, type Victims } from './old-victims.ts';
 
 /** Finds the cheapest preemption for a cell that needs memory on a GPU which is not `taken`. */
 export function preemptionForMemory(

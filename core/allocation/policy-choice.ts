@@ -1,6 +1,6 @@
 import { askGpu } from '../asking/choices.ts';
 import { isSmallGpu } from '../gpus/choice.ts';
-import type { StepKind } from '../gpus/handover.ts';
+import { isOffGpu } from '../gpus/processes.ts';
 import { gpuView, loadOf } from '../gpus/views.ts';
 import { minBy } from '../min-by.ts';
 import { LONG_CELL_MS, shared } from '../policies/shared.ts';
@@ -9,7 +9,8 @@ import type { Execution } from '../state/execution.ts';
 import { hasCuda, processIn } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import { type State, viewOf } from '../state/state.ts';
-import { type Candidate, cellsOn, isOffGpu, longCellsOn, sizeMb } from './candidates.ts';
+import { type Candidate, cellsOn, longCellsOn, sizeMb } from './candidates.ts';
+import type { StepKind } from './handover.ts';
 import {
   busyMs,
   hasTurn,

@@ -1,0 +1,67 @@
+import type { Execution } from '../state/execution.ts';
+import { hasCuda } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
+import { type Plan, WAIT, type Wait } from '../state/plan.ts';
+import type { State } from '../state/state.ts';
+import { type Candidate, candidatesOfCell, longCellsOn } from './candidates.ts';
+import { isWorthLeaving, leaveAt, type Offer } from './offers.ts';
+import { offerOfRevision3 } from './old-revision3.ts';
+import { plainOffer } from './plain.ts';
+import { chosenOffer, hasBuiltInChoice } from './policy-choice.ts';
+
+/** Plans for a cell that shares a GPU. */
+
+export function planSharedGpu(
+  state: State,
+  cell: Execution,
+  candidates: readonly Candidate[],
+): Plan | Wait {
+  const withoutPolicy = state.config.gpuSharing === 'plain' ? plainOffer : offerOfRevision3;
+  const offer = (state.lendsMemory ? chosenOffer : withoutPolicy)(state, cell, candidates);
+  if (offer === 'wait') return WAIT.policy;
+  if (offer === undefined) return WAIT.noMemory;
+  const { candidate, readyAt: until } = offer;
+  if (until > state.now)
+    return { kind: 'wait', reason: 'too-soon', host: candidate.host.id, until };
+  return planOf(offer);
+}
+
+function planOf({ candidate, claim, isOverflow, endsOthers }: Offer): Plan {
+  const { host, replica, gpu, isMove, proc } = candidate;
+  return {
+    kind: 'plan',
+    host: host.id,
+    replica,
+    devices: 1 << gpu,
+    isMove,
+    claim,
+    isOverflow: isOverflow || (endsOthers && !hasCuda(proc)),
+  };
+}
+
+/**
+ * From when a cell that shares GPUs would rather have an idle GPU on a host without a replica of its
+ * kernel, given the planner's answer. Undefined if never.
+ */
+export function migrationTime(
+  state: State,
+  cell: Execution,
+  answer: Plan | Wait,
+): { host: Host; at: number } | undefined {
+  const { pinned, replicas, stays } = state.sessions[cell.session]!;
+  if (!state.policy.migrates || state.up.length <= replicas.length || cell.migrations > 0)
+    return undefined;
+  if (pinned || replicas.some((each) => each.state === 'recovering')) return undefined;
+  const candidates = candidatesOfCell(state, cell);
+  if (candidates.some(({ proc }) => !proc.canRestart)) return undefined;
+  if (answer.kind === 'wait')
+    return { host: candidates[0]!.host, at: leaveAt(state, cell, candidates) };
+  if (stays !== undefined || !hasBuiltInChoice(state)) return undefined;
+  const planned = candidates.find(
+    ({ host, gpu }) => host.id === answer.host && 1 << gpu === answer.devices,
+  )!;
+  const isBusy = hasCuda(planned.proc)
+    ? isWorthLeaving(state, cell, planned)
+    : longCellsOn(state, planned.host, planned.gpu) > 0;
+  return isBusy ? { host: planned.host, at: state.now } : undefined;
+}
