@@ -9,11 +9,11 @@ import { allowsSharing, needsWholeGpus } from './chance/gpu-habits.ts';
 export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Trace): string[] {
   const config = resolveConfig(policy.defaults, given);
   const sharesGpus = allowsSharing(policy, config);
-  const isManaged = sharesGpus && config.gpuSharing === 'managed' && config.schedulerRevision >= 4;
+  const isManaged = sharesGpus && config.gpuSharing === 'managed';
   const hasJobs = trace !== undefined && needsWholeGpus(trace, config);
   const withoutSharing = isManaged
     ? hasJobs && ', because batch jobs get whole GPUs unless the trace gives their GPU memory'
-    : '. Extend POLICIES.shared, and keep its gpuSharing, gpuMemory, deviceIds and schedulerRevision';
+    : '. Extend POLICIES.shared, and keep its gpuSharing, gpuMemory and deviceIds';
   const reasons = {
     order:
       ![policy.defaults.queueOrder, config.queueOrder].includes('policy') &&

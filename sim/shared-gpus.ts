@@ -120,8 +120,7 @@ export class SharedGpus {
     for (const other of processes) {
       if (other.container === run.container || !occupies(other, run.sharedGpu)) continue;
       const theirs = running.find(({ container }) => container === other.container);
-      const isOnlyContext =
-        this.#state.lendsMemory && !hasCuda(other) && occupiedMb(other) <= contextMbOf(gpu);
+      const isOnlyContext = !hasCuda(other) && occupiedMb(other) <= contextMbOf(gpu);
       mb -= Math.max(isOnlyContext ? 0 : occupiedMb(other), theirs?.needMb ?? 0);
     }
     return mb;

@@ -68,7 +68,7 @@ export class SharedRuns {
     const { gpus, habits, state } = this.#parts;
     // A policy has suspended the cell while its model loaded.
     if (run.endAt <= now) return [];
-    const isResumed = run.doneMs > 0 || (state.lendsMemory && now > run.startAt);
+    const isResumed = run.doneMs > 0 || now > run.startAt;
     if (!isResumed && !gpus.fits(run)) return this.#askForRoom(run, now);
     if (!isResumed && habits.isOversized(run)) {
       // Idle neighbours give way even for an oversized batch, because a host cannot tell that the

@@ -1,5 +1,8 @@
+import { type Handover, planHandover, type Step } from './handover.ts';
+import { displaced, gpuHostOf } from './host-view.ts';
+import { chooseGpus, gpusHeldFor } from './whole-gpus.ts';
 import type { GpuPlan } from '../effects.ts';
-import { bookingOf, occupies } from '../gpus/booking.ts';
+import { occupies } from '../gpus/booking.ts';
 import { gpusFor } from '../gpus/choice.ts';
 import { endProcess, newProcess, noteProcess, setGpus } from '../gpus/processes.ts';
 import { holdGpus } from '../gpus/stuck.ts';
@@ -11,9 +14,6 @@ import { markHost, markSharedGpus } from '../state/marks.ts';
 import type { Plan } from '../state/plan.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { type Handover, planHandover, type Step } from './handover.ts';
-import { displaced, gpuHostOf } from './host-view.ts';
-import { chooseGpus, gpusHeldFor } from './whole-gpus.ts';
 
 /** Carries out the planner's decisions in the scheduler's state. */
 
@@ -113,11 +113,10 @@ function enterRun(
   const handover = planHandover(isUnchecked ? { ...view, processes: [] } : view, own, gpus, claim);
   const plan = assumeHandover(state, host, own, gpus, handover);
   own.claim = claim;
-  if (claim !== undefined && state.lendsMemory) {
-    own.claim = bookingOf(claim, 0, own.keptMb);
-    own.claimedAt = state.now;
-  }
-  return claim === undefined ? plan : { start: plan.start, steps: plan.steps, claim };
+  if (claim === undefined) return plan;
+  own.claimedAt = state.now;
+  state.memory.rebook(state, execution, own);
+  return { start: plan.start, steps: plan.steps, claim };
 }
 
 /** Changes the records of the host's processes as the handover will change the processes. */

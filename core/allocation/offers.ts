@@ -33,7 +33,7 @@ export interface Offer {
  */
 export function isWorthLeaving(state: State, cell: Execution, candidate: Candidate): boolean {
   const session = state.sessions[cell.session]!;
-  if (state.lendsMemory && session.stays !== undefined) return false;
+  if (session.stays !== undefined) return false;
   const { usualRunMs } = gpuUseOf(session);
   return (
     usualRunMs >= LONG_CELL_MS &&
@@ -61,7 +61,7 @@ export function leaveAt(state: State, cell: Execution, candidates: readonly Cand
 
 /** Whether another cell has just been suspended for this one, which must not then wait on. */
 export function hasTurn(state: State, { id }: Execution, { host, gpu }: Candidate): boolean {
-  if (!state.lendsMemory || host.gpus[gpu]!.reservedFor !== id) return false;
+  if (host.gpus[gpu]!.reservedFor !== id) return false;
   return cellsOn(state, host, gpu).some(
     (each) => each.id !== id && each.waitingSince === state.now,
   );

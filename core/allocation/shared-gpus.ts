@@ -1,13 +1,12 @@
+import { type Candidate, candidatesOfCell, longCellsOn } from './candidates.ts';
+import { isWorthLeaving, leaveAt, type Offer } from './offers.ts';
+import { plainOffer } from './plain.ts';
+import { chosenOffer, hasBuiltInChoice } from './policy-choice.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { type Plan, WAIT, type Wait } from '../state/plan.ts';
 import type { State } from '../state/state.ts';
-import { type Candidate, candidatesOfCell, longCellsOn } from './candidates.ts';
-import { isWorthLeaving, leaveAt, type Offer } from './offers.ts';
-import { offerOfRevision3 } from './old-revision3.ts';
-import { plainOffer } from './plain.ts';
-import { chosenOffer, hasBuiltInChoice } from './policy-choice.ts';
 
 /** Plans for a cell that shares a GPU. */
 
@@ -16,8 +15,8 @@ export function planSharedGpu(
   cell: Execution,
   candidates: readonly Candidate[],
 ): Plan | Wait {
-  const withoutPolicy = state.config.gpuSharing === 'plain' ? plainOffer : offerOfRevision3;
-  const offer = (state.lendsMemory ? chosenOffer : withoutPolicy)(state, cell, candidates);
+  const choose = state.config.gpuSharing === 'plain' ? plainOffer : chosenOffer;
+  const offer = choose(state, cell, candidates);
   if (offer === 'wait') return WAIT.policy;
   if (offer === undefined) return WAIT.noMemory;
   const { candidate, readyAt: until } = offer;

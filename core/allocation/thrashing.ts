@@ -74,7 +74,7 @@ function overflowAt(state: State, cell: Execution, { host, proc }: Candidate): n
 
 /** The factor by which the waits before ending a process grow, because many saves share one disk. */
 function contentionOn(state: State, host: Host): number {
-  return state.lendsMemory ? Math.max(1, saversOn(state, host) / USUAL_SAVERS) : 1;
+  return Math.max(1, saversOn(state, host) / USUAL_SAVERS);
 }
 
 function crowdOn(state: State, host: Host): Crowd | undefined {

@@ -110,7 +110,7 @@ export function chooseGpus(state: State, host: Host, container: number, cell: Ex
   const free = devicesIn(freeDevices & allowed);
   const awaited = state.isFairShare ? awaitedGpus(state, host) : 0;
   const isAwaited = (gpu: number): number => (awaited >>> gpu) & 1;
-  const isSmall = (gpu: number): number => Number(state.lendsMemory && isSmallGpu(host, gpu));
+  const isSmall = (gpu: number): number => Number(isSmallGpu(host, gpu));
   free.sort(
     (a, b) =>
       isSmall(a) - isSmall(b) ||

@@ -29,7 +29,7 @@ export class Reservations {
     for (const cell of waiting)
       for (const id of cell.reserved)
         if (this.#beingFreed(id) !== 0) this.#keep(cell, state.hosts[id]!);
-    if (!state.lendsMemory || state.reservedGpus === 0) return;
+    if (!state.sharesGpus || state.reservedGpus === 0) return;
     for (const host of state.up.map((id) => state.hosts[id]!)) {
       for (const gpu of host.gpus) {
         const { reservedFor: id } = gpu;
@@ -68,7 +68,7 @@ export class Reservations {
 
   add(cell: Execution, { host, gpus, victims }: Preemption, isWhole: boolean): void {
     this.affectedHosts.add(host);
-    if (this.#state.lendsMemory || !isWhole) {
+    if (this.#state.sharesGpus || !isWhole) {
       for (const gpu of devicesIn(gpus)) this.gpus.set(host.gpus[gpu]!, cell);
       return;
     }

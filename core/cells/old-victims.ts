@@ -46,7 +46,7 @@ export function fewestVictims(
     const others = victims.filter((each) => each !== spared);
     if (fitsWithout(others)) victims = others;
   }
-  if (state.lendsMemory && isDue && !fitIntoHostMemory(state, victims, claimant)) return undefined;
+  if (isDue && !fitIntoHostMemory(state, victims, claimant)) return undefined;
   return { victims, isDue };
 }
 
@@ -67,7 +67,7 @@ function fitIntoHostMemory(
 
 /** The host's processes as they would be once the victims are suspended. */
 export function processesWithout(
-  state: State,
+  _state: State,
   host: Host,
   victims: readonly Execution[],
 ): TrackedProcess[] {
@@ -76,7 +76,7 @@ export function processesWithout(
       ? processWith(each, {
           state: 'parked',
           claim: undefined,
-          canRestart: each.canRestart && !state.lendsMemory,
+          canRestart: false,
         })
       : each,
   );

@@ -75,8 +75,8 @@ export function preemptionForWholeGpus(
   return { host, gpus, victims, isDue };
 }
 
-function hasReservation({ lendsMemory }: State, { gpus, reservedFor }: Host): boolean {
-  return lendsMemory ? gpus.some((gpu) => gpu.reservedFor !== -1) : reservedFor !== -1;
+function hasReservation({ sharesGpus }: State, { gpus, reservedFor }: Host): boolean {
+  return sharesGpus ? gpus.some((gpu) => gpu.reservedFor !== -1) : reservedFor !== -1;
 }
 
 function isOpen({ state, isSuspect }: Host): boolean {
@@ -109,10 +109,7 @@ function ownTargets(
     if (isBound && proc.canRestart) targets.push({ host, gpus: 0, effort: 1 });
   }
   const isWhole = session.replicas.every(({ state: at }) => at !== 'recovering');
-  const canMove =
-    state.config.schedulerRevision >= 3
-      ? canBeginMove(state, session)
-      : session.migrations.length === 0;
+  const canMove = canBeginMove(state, session);
   const mayMigrate = state.policy.migrates === true && canMove && isWhole;
   return { targets, mayMigrate };
 }
@@ -245,11 +242,7 @@ function optionAt(
   if (found === undefined) return undefined;
   const { host, gpus, effort } = target;
   const { victims, isDue } = found;
-  if (
-    state.lendsMemory &&
-    isDue &&
-    !fitsWithout(claimant, target, victims, stuckAfter(state, claimant, host, victims))
-  )
+  if (isDue && !fitsWithout(claimant, target, victims, stuckAfter(state, claimant, host, victims)))
     return undefined;
   return { host, gpus, effort, victims, isDue };
 }

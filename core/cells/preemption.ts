@@ -61,8 +61,8 @@ function canAwaitTimer(state: State, cell: Execution): boolean {
 }
 
 /** A suspended cell that was just taken over from another scheduler cannot resume yet. */
-function isHeldBack({ now, config }: State, { state, turn }: Execution): boolean {
-  return config.schedulerRevision >= 4 && state === 'suspended' && now < turn!.refusedUntil;
+function isHeldBack({ now }: State, { state, turn }: Execution): boolean {
+  return state === 'suspended' && now < turn!.refusedUntil;
 }
 
 function hasWaitedTooLong({ now, config }: State, { turn, waitingSince }: Execution): boolean {

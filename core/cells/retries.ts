@@ -14,13 +14,13 @@ const RETRY_MS = 5_000;
  * useless. When a timed wait ends, a timer marks the cell's host as changed.
  */
 export function isUnaffected(state: State, cell: Execution, changed: readonly number[]): boolean {
-  if (!state.sharesGpus || state.config.schedulerRevision < 4) return false;
+  if (!state.sharesGpus) return false;
   return !state.sessions[cell.session]!.replicas.some(({ host }) => changed.includes(host));
 }
 
 /** Records the planner's latest answer, and sets the timer of a wait that ends by itself. */
 export function noteWait(state: State, cell: Execution, wait: Wait | undefined): void {
-  const { now, lendsMemory } = state;
+  const { now } = state;
   // A policy's 'wait' holds until the clock advances. Otherwise two cells could loop for ever, each
   // reserving a GPU and then refusing it.
   if (wait?.reason === 'policy') cell.deferredAt = now;
@@ -30,7 +30,7 @@ export function noteWait(state: State, cell: Execution, wait: Wait | undefined):
   isDueElseWake(state, state.hosts[wait.host]!, wait.until);
   // Cells are retried at the same moments, so that they keep their order.
   const at = now - (now % RETRY_MS) + RETRY_MS;
-  const isFarOff = lendsMemory && wait.until > now + LONG_WAIT_MS;
+  const isFarOff = wait.until > now + LONG_WAIT_MS;
   cell.nextTry = isFarOff ? { at, host: wait.host } : undefined;
 }
 

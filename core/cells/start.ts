@@ -41,8 +41,10 @@ export function startCells(state: State): void {
   const { hosts, cells } = marks;
   for (let at = 0; state.keepsGpus && at < hosts.length; at++) {
     holdGpus(state, state.hosts[hosts[at]!]!);
-    if (state.sharesGpus) markSharedGpus(state, hosts[at]!);
-    if (state.lendsMemory) rebookCells(state, state.hosts[hosts[at]!]!);
+    if (state.sharesGpus) {
+      markSharedGpus(state, hosts[at]!);
+      rebookCells(state, state.hosts[hosts[at]!]!);
+    }
     if (!state.isFairShare) endVainReservation(state, state.hosts[hosts[at]!]!);
   }
   if (state.crowds.size > 0) state.crowds.clear();
@@ -53,7 +55,7 @@ export function startCells(state: State): void {
   while (hosts.length > 0) hosts.pop();
   marks.moves = false;
   if (hasRoom && state.reservations > 0) serveReserved(state);
-  if (hasRoom && state.lendsMemory && state.reservedGpus > 0) serveOnReservedGpus(state, only);
+  if (hasRoom && state.reservedGpus > 0) serveOnReservedGpus(state, only);
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
     startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only);

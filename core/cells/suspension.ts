@@ -130,7 +130,7 @@ export function parked(state: State, event: ExecutionParked): void {
   giveBack(state, execution);
   awaitTurn(state, execution, devices);
   if (event.usedMb !== undefined) parkSuspended(state, host, execution, event.usedMb);
-  else if (state.lendsMemory) noteKept(state, execution.container, undefined);
+  else noteKept(state, execution.container, undefined);
   state.totals.suspensions++;
   const { session, cell, need } = execution;
   fact(state, 'suspend', host.id, session, cell, need.gpuMillis, '');
@@ -194,7 +194,7 @@ export function resume(state: State, execution: Execution): void {
   countRunning(state, host, execution, 1);
   beginTurn(state, execution);
   // The cell returns in the moment of its suspension, which has served nobody. Back off.
-  if (state.lendsMemory && execution.waitingSince === state.now && !isLeasedLate(execution))
+  if (execution.waitingSince === state.now && !isLeasedLate(execution))
     turn.refusedUntil = state.now + ASK_AGAIN_MS;
   execution.rate = rateOf(state, execution);
   const cards = state.keepsGpus ? takeGpus(state, host, execution) : undefined;

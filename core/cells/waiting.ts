@@ -72,7 +72,7 @@ function countOnHosts(state: State, execution: Execution): void {
   if (execution.state === 'suspended') return;
   const session = state.sessions[execution.session]!;
   // The kernel moves to the new host with its cell, and may be larger than the cell.
-  const bringsKernel = state.keepsKernels && state.config.schedulerRevision >= 3;
+  const bringsKernel = state.keepsKernels;
   // A new host is of no use to a cell whose kernel cannot migrate, or that waits for the specific
   // GPUs that its process already uses. Background cells only take GPUs that are idle anyway.
   const staysOnHost =

@@ -37,11 +37,6 @@ export const BEFORE_THESE_OPTIONS: PartialConfig = {
   schedulerRevision: 1,
 };
 
-/** False when a run of 0.3.0 or earlier is repeated, which needs the decisions of that time. */
-export function isRevised({ schedulerRevision }: Config): boolean {
-  return schedulerRevision >= 2;
-}
-
 /** The complete configuration of a recorded run, which an earlier version may have written. */
 export function recordedConfig(stored: PartialConfig): Config {
   return resolveConfig(BEFORE_THESE_OPTIONS, stored);

@@ -148,7 +148,7 @@ export const OPTIONS = {
       max: 4,
       source: 'code',
       meaning:
-        'rules by which hosts start and cells choose replicas and GPUs; to repeat earlier runs, 1: those of 0.3.0, 2: of 0.4.0, 3: of 0.5.0',
+        'what an earlier release did differently by design, to repeat its runs with all later fixes; 1: 0.3.0, 2: 0.4.0, 3: 0.5.0',
     },
     seed: {
       default: 1,

@@ -89,7 +89,7 @@ export function rankCells(state: State): void {
  * seconds. That holds once it has waited a time slice, so that a long queue costs little per event.
  */
 export function awaitsTurnTimer(state: State, { turn, waitingSince }: Execution): boolean {
-  if (!state.lendsMemory || !state.turnTimerArmed || waitingSince === -1) return false;
+  if (!state.turnTimerArmed || waitingSince === -1) return false;
   const hasUserActed = turn!.interrupt !== 'none' || turn!.prompt !== undefined;
   return !hasUserActed && state.now - waitingSince > state.config.timeSliceMs;
 }

@@ -97,10 +97,8 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
   }
   setGpus(proc, kept.cards);
   proc.state = kept.state;
-  if (state.lendsMemory) {
-    if (kept.keptMb > withMarginMb(proc.keptMb)) proc.grewAt = state.now;
-    proc.cacheMb = kept.cacheMb;
-  }
+  if (kept.keptMb > withMarginMb(proc.keptMb)) proc.grewAt = state.now;
+  proc.cacheMb = kept.cacheMb;
   proc.keepLevel = kept.keepLevel;
   proc.keptMb = kept.keptMb;
   proc.canPark = kept.canPark;
@@ -172,8 +170,7 @@ export function restartLastExecutor(state: State, { replicas, lastReplica }: Ses
 }
 
 /** Whether the cell has long had a share of a GPU and holds nothing there, like an idle prompt. */
-export function isOffGpu({ lendsMemory, hosts, now }: State, cell: Execution): boolean {
-  if (!lendsMemory || cell.claim === undefined || now - cell.executedAt < LONG_CELL_MS)
-    return false;
+export function isOffGpu({ hosts, now }: State, cell: Execution): boolean {
+  if (cell.claim === undefined || now - cell.executedAt < LONG_CELL_MS) return false;
   return !hasCuda(processIn(hosts[cell.ranOn]!, cell.container));
 }

@@ -41,7 +41,8 @@ export function orderOf(
   state: State,
 ): ((a: TrackedProcess, b: TrackedProcess) => number) | undefined {
   const { giveWay } = state.policy;
-  if (giveWay === undefined || giveWay === shared.giveWay || !state.lendsMemory) return undefined;
+  if (giveWay === undefined || giveWay === shared.giveWay || state.config.gpuSharing === 'plain')
+    return undefined;
   return (a, b) =>
     giveWay(processView(state, a), processView(state, b), state.policyState) ||
     shared.giveWay(a, b);

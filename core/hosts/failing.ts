@@ -1,5 +1,4 @@
 import { backoffMs } from '../backoff.ts';
-import { isRevised } from '../config/config.ts';
 import type { Host } from '../state/host.ts';
 import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
@@ -35,7 +34,6 @@ export function isBackedOff(
 
 /** Counts a failed start. Starts that fail during one backoff do not lengthen the next. */
 export function countFailedStart(state: State, host: Host): void {
-  if (!isRevised(state.config)) return;
   host.failedStarts ??= { count: 0, backoffs: 0, retryAt: 0, healthyHosts: 0 };
   const failed = host.failedStarts;
   failed.count++;

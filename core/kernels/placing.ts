@@ -1,5 +1,4 @@
 import { askTarget } from '../asking/choices.ts';
-import { isRevised } from '../config/config.ts';
 import { admitsReplica, chooseHost, couldHold } from '../hosts/admission.ts';
 import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
@@ -8,6 +7,16 @@ import { obtainContainer } from '../hosts/pool.ts';
 import { maxReserved, reserveForSession } from '../hosts/reservations.ts';
 import { mayKeepReplicas, rentsForStandbys } from '../hosts/site.ts';
 import { isOverLimit, maxClaimed } from '../hosts/subscription.ts';
+import {
+  awaitHosts,
+  claim,
+  isFailing,
+  isRunning,
+  markActive,
+  stopAwaitingHosts,
+  stopKernel,
+  unclaim,
+} from './kernel.ts';
 import type { Reason } from '../reasons.ts';
 import type { Host } from '../state/host.ts';
 import { takeMarks } from '../state/marks.ts';
@@ -20,16 +29,6 @@ import {
   votingReplicas,
 } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import {
-  awaitHosts,
-  claim,
-  isFailing,
-  isRunning,
-  markActive,
-  stopAwaitingHosts,
-  stopKernel,
-  unclaim,
-} from './kernel.ts';
 
 /**
  * Places missing replicas on hosts. If capacity was freed, the kernels in the placement queue come
@@ -69,7 +68,7 @@ function place(state: State, session: Session): void {
   if (isFull && hasNone && session.migrations.length === 0) {
     // A host that finishes booting ends only the nominations of queued kernels. This kernel is not
     // queued, so its nomination would never end.
-    if (state.config.schedulerRevision >= 3) endNomination(state, session);
+    endNomination(state, session);
     giveUp(state, session, 'rejected-queue-full');
     return;
   }
@@ -80,7 +79,7 @@ function place(state: State, session: Session): void {
 function giveUp(state: State, session: Session, reason: Reason): void {
   session.failedStarts = 0;
   // With the backoff that it has reached, the next cell would wait minutes for the same answer.
-  if (isRevised(state.config)) for (const each of session.avoided) each.failures = 0;
+  for (const each of session.avoided) each.failures = 0;
   if (session.executed > 0 && state.policy.stateWrite !== 'none') session.checkpointed = true;
   stopKernel(state, session);
   if (session.active === -1) return;

@@ -1,6 +1,5 @@
 // A variant of the policy `notebookos` for a cluster that cannot grow: users share the GPUs by
 // weight, and long-running cells are suspended so that other cells can run.
-import { isRevised } from '../config/config.ts';
 import { notebookos } from './notebookos.ts';
 import type { Policy } from './policy.ts';
 
@@ -22,12 +21,12 @@ export const fair = {
   },
   // Stay on the previous cell's replica if it starts fastest. Otherwise choose the fullest of the
   // quickest hosts, so that other hosts keep their GPUs free for large cells.
-  executor: (candidates, _cell, { config }) => {
+  executor: (candidates) => {
     const last = candidates.find(({ isLast }) => isLast);
     if (last !== undefined && candidates.every(({ startMs }) => last.startMs <= startMs))
       return last.id;
     const limitMs = Math.min(...candidates.map(({ startMs }) => startMs)) + UNNOTICED_MS;
-    const quick = candidates.filter(({ startMs }) => startMs <= limitMs || !isRevised(config));
+    const quick = candidates.filter(({ startMs }) => startMs <= limitMs);
     return quick.reduce((a, b) => (b.idleGpuMillis < a.idleGpuMillis ? b : a)).id;
   },
 } satisfies Policy;

@@ -42,8 +42,7 @@ export function rebookCells(state: State, host: Host): void {
     const proc = processIn(host, cell.container);
     if (proc?.claim === undefined) continue;
     const at = state.memory.rebook(state, cell, proc);
-    if (!state.lendsMemory) reviewBy(state, host, at);
-    else if (at > state.now) firstAt = Math.min(firstAt, at);
+    if (at > state.now) firstAt = Math.min(firstAt, at);
   }
   // Set only the earliest timer, because a restored snapshot lists the runs in another order.
   if (firstAt !== Infinity) reviewBy(state, host, firstAt);
@@ -67,7 +66,7 @@ function shouldLeave(state: State, host: Host, proc: TrackedProcess): boolean {
   return candidatesOf(state, session).some((candidate) => {
     if (!candidate.isMove || longCellsOn(state, candidate.host, candidate.gpu) >= longCells)
       return false;
-    if (state.lendsMemory && isSmallGpu(candidate.host, candidate.gpu)) return false;
+    if (isSmallGpu(candidate.host, candidate.gpu)) return false;
     const { blockers, steps } = planHandover(
       gpuHostOf(state, candidate.host),
       candidate.proc,

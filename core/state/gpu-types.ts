@@ -66,13 +66,13 @@ export function hasGpuType(
   type: Gpus & Pick<HostType, 'gpuType'>,
   gpuType: string,
   gpuMillis: number,
-  lendsMemory: boolean,
+  sharesGpus: boolean,
 ): boolean {
   if (gpuType === '') return true;
   if (type.gpuModels === undefined) return gpuType === type.gpuType;
   const count = countBits(matchingGpus(type, gpuType));
   // Where GPUs are not shared, the agent chooses among its GPUs, so all of them must match.
-  return count * 1000 >= Math.max(1, gpuMillis) && (lendsMemory || count === type.gpuModels.length);
+  return count * 1000 >= Math.max(1, gpuMillis) && (sharesGpus || count === type.gpuModels.length);
 }
 
 /** Whether the host has the type of GPU that a session or cell asks for. */
@@ -83,7 +83,7 @@ export function isOfGpuType(
 ): boolean {
   return (
     gpuType === '' ||
-    hasGpuType(state.hostTypes[host.type]!, gpuType, need.gpuMillis, state.lendsMemory)
+    hasGpuType(state.hostTypes[host.type]!, gpuType, need.gpuMillis, state.sharesGpus)
   );
 }
 

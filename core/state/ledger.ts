@@ -1,4 +1,3 @@
-import { isRevised } from '../config/config.ts';
 import type { Execution, Part } from './execution.ts';
 import { type MemoryClaim, processIn } from './gpu.ts';
 import {
@@ -51,7 +50,7 @@ export function isReservedAgainst(
 ): boolean {
   if (host.reservedFor !== -1)
     return host.reservedFor !== executionId && !passesReservation(state, host, need);
-  if (state.reservedGpus === 0 || !state.lendsMemory || need.gpuMillis === 0) return false;
+  if (state.reservedGpus === 0 || !state.sharesGpus || need.gpuMillis === 0) return false;
   return host.gpus.some(
     ({ reservedFor }, gpu) =>
       reservedFor !== -1 &&
@@ -65,7 +64,7 @@ export function isReservedAgainst(
  * may while that cell lacks GPUs anyway, or if the cores and memory suffice for both.
  */
 function passesReservation(state: State, host: Host, need: Readonly<ResourceVector>) {
-  if (need.gpuMillis > 0 || !state.keepsKernels || !isRevised(state.config)) return false;
+  if (need.gpuMillis > 0 || !state.keepsKernels) return false;
   const awaited = state.executions.slots.find(({ id }) => id === host.reservedFor)!.need;
   const { gpuMillis, cpuMillis, memoryMb } = host.idle;
   if (awaited.gpuMillis > gpuMillis) return true;

@@ -92,11 +92,6 @@ export interface State extends Rules<State> {
   readonly keepsGpus: boolean;
   /** whether cells may share a GPU; see the option `gpuSharing` */
   readonly sharesGpus: boolean;
-  /**
-   * whether GPUs are shared by today's rules. False without sharing, under plain sharing, and where
-   * a run of 0.5.0 is repeated.
-   */
-  readonly lendsMemory: boolean;
   /** whether a job with more GPUs than a host has is spread over several */
   readonly spreads: boolean;
   /** whether waiting cells are ordered by their users' shares, and may suspend running ones */
@@ -208,7 +203,6 @@ export function newState(
     reserves: policy.container === 'session' && policy.commit === 'placement',
     keepsGpus,
     sharesGpus,
-    lendsMemory: keepsGpus && config.gpuSharing === 'managed' && config.schedulerRevision >= 4,
     spreads: policy.container !== 'session' && options.spreads === true,
     isFairShare,
     now: 0,

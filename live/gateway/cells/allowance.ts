@@ -148,7 +148,7 @@ export class Allowance {
     if (gpuType === '') return '';
     const { state } = this.#options.loop.core;
     const lists = this.gpuLists();
-    if (lists.some((list) => hasGpuType(list, gpuType, gpuMillis, state.lendsMemory))) return '';
+    if (lists.some((list) => hasGpuType(list, gpuType, gpuMillis, state.sharesGpus))) return '';
     const texts = [...new Set(lists.map(gpuListText))].filter((text) => text !== '');
     const isMixed = lists.some((list) => hasGpuType(list, gpuType, gpuMillis, true));
     return (

@@ -182,7 +182,7 @@ export class Cells {
     return {
       ...start,
       ...(claim && { claim }),
-      ...(loop.core.state.lendsMemory && start.devices.length > 0 && { isAssigned: true }),
+      ...(loop.core.state.sharesGpus && start.devices.length > 0 && { isAssigned: true }),
       startedAt: Date.now(),
       patience: waits ? ENDLESS_GRACE : gracePeriodOf(limits),
     };

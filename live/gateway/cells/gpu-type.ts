@@ -33,12 +33,12 @@ export class CellGpuTypes {
   #larger(kernel: LiveKernel, cell: Cell): string {
     const outgrown = this.#outgrown.get(kernel);
     if (outgrown === undefined || outgrown.hash !== codeHashOf(cell)) return '';
-    const { up, hosts, hostTypes, lendsMemory, policy, sessions } = this.#parts.loop.core.state;
+    const { up, hosts, hostTypes, sharesGpus, policy, sessions } = this.#parts.loop.core.state;
     if (!policy.migrates || sessions[kernel.session]?.pinned) return '';
     const size = `${Math.ceil(LARGER_BY * outgrown.sizeMb)}MB`;
     const larger = allGpuTypes(kernel.meta.gpuType, cell.submit.gpuType, size);
     const suits = (id: number): boolean =>
-      hasGpuType(hostTypes[hosts[id]!.type]!, larger, cell.submit.need.gpuMillis, lendsMemory);
+      hasGpuType(hostTypes[hosts[id]!.type]!, larger, cell.submit.need.gpuMillis, sharesGpus);
     return up.some(suits) ? larger : '';
   }
 

@@ -18,8 +18,8 @@ export class SharingTerms {
     return repeat === undefined ? {} : { repeat };
   }
 
-  answered({ lendsMemory, sessions }: State, kernel: LiveKernel, cell: Cell): void {
-    if (!lendsMemory || kernel.isJob || cell.attempt === 0) return;
+  answered({ sharesGpus, sessions }: State, kernel: LiveKernel, cell: Cell): void {
+    if (!sharesGpus || kernel.isJob || cell.attempt === 0) return;
     const usesCuda = cell.usesCuda || Boolean(sessions[kernel.session]?.gpuUse?.neededMb);
     const outcome = outcomeOf(cell, usesCuda && cell.devices.length > 0);
     if (isCounted(cell.submit)) kernel.own.line.lacksGpuMemory = outcome === 'lacked-memory';
