@@ -100,6 +100,9 @@ function sumExecutions(state: State, on: SumsOn): void {
     );
     const isQueued = execution.state === 'gpu-wait' || execution.state === 'suspended';
     if (isQueued) waiting++;
+    const isNominee = execution.nomination !== undefined;
+    const isListed = isNominee === state.nominees.includes(execution) && (isQueued || !isNominee);
+    assert(isListed, `execution ${execution.id}: has reserved GPUs without waiting for them`);
     const isHeldBack = execution.state !== 'quota-wait' || execution.isOverQuota === true;
     assert(isHeldBack, `execution ${execution.id}: waits for a quota that has room for it`);
     if (execution.state === 'suspended') checkSuspended(state, execution);

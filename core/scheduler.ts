@@ -9,7 +9,7 @@ import type { Effect } from './effects.ts';
 import { NbosError } from './errors.ts';
 import type { Event, EventKind, SessionOpened } from './events.ts';
 import { setPrompt } from './fair-share/prompts.ts';
-import { armTurnTimer, setShare } from './fair-share/ranks.ts';
+import { armTurnTimer, setShare, turnTimerFired } from './fair-share/ranks.ts';
 import { noteKept } from './gpus/processes.ts';
 import { couldEverFit } from './hosts/admission.ts';
 import { expectHost, provision } from './hosts/demand.ts';
@@ -166,7 +166,7 @@ const HANDLERS: Handlers = {
     else if (timer === 'reclaim') reclaim(state, key);
     else if (timer === 'pin') markActive(state, state.sessions[key]!);
     else if (timer === 'retry') retryStart(state, key);
-    else if (timer === 'turns') state.turnTimerArmed = false;
+    else if (timer === 'turns') turnTimerFired(state);
     else if (timer === 'resume' || timer === 'sharing') markHost(state, key);
     else if (timer === 'host-retry') retryHost(state, state.hosts[key]!);
     else runPolicyTimer(state);

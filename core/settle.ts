@@ -1,4 +1,4 @@
-import { makeWay } from './cells/preemption.ts';
+import { preemptCells } from './cells/preemption.ts';
 import { applyQuotas } from './cells/quota.ts';
 import { startCells } from './cells/start.ts';
 import { assert } from './errors.ts';
@@ -31,7 +31,7 @@ export function settle(state: State): void {
     // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
     startCells(state);
     // Suspend running cells for waiting cells that outrank them.
-    if (state.isFairShare) makeWay(state);
+    if (state.isFairShare) preemptCells(state);
     // Charge the users of shared GPUs, and move idle notebooks away from long cells.
     if (state.sharesGpus) reviewSharedGpus(state);
     // Prewarmed containers that were taken are replaced.

@@ -165,7 +165,7 @@ function checkDrained(state: State): void {
   for (const execution of state.executions.slots) assert.is(execution.state, 'done');
   assert.is(totals.running, 0);
   assert.is(totals.standbyReplicas, 0);
-  assert.is(state.reservedGpus, 0, 'a GPU is reserved for nobody');
+  assert.is(state.nominees.length, 0, 'a GPU is reserved for nobody');
   assert.is(state.reservations, 0, 'a host is reserved for nobody');
   for (const key of ['allocated', 'bound', 'subscribed', 'demanded'] as const) {
     assert.is(totals[`${key}GpuMillis`], 0, `${key} GPUs are left`);

@@ -11,22 +11,22 @@ const SEEDS = seedCount(700, 100);
 
 for (const [kind, draw, play, share] of KINDS) {
   const count = Math.ceil((SEEDS * share) / 7);
-  if (kind !== 'runs under earlier revisions')
-    test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
-      const failures: string[] = [];
-      for (let seed = FIRST_SEED; seed < FIRST_SEED + count && failures.length < 10; seed++) {
-        const drawn = draw(seed);
-        try {
-          play(drawn);
-        } catch (error) {
-          const { name } = drawn.policy;
-          const text = process.env['NBOS_SEED'] ? (error as Error).stack : (error as Error).message;
-          failures.push(`NBOS_SEED=${seed} npx tsx test/swarm.slow.test.ts  # ${name}: ${text}`);
-          if (process.env['NBOS_SEED']) console.log(JSON.stringify(drawn.config));
-        }
+
+  test(`${count} random ${kind} from seed ${FIRST_SEED}`, () => {
+    const failures: string[] = [];
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + count && failures.length < 10; seed++) {
+      const drawn = draw(seed);
+      try {
+        play(drawn);
+      } catch (error) {
+        const { name } = drawn.policy;
+        const text = process.env['NBOS_SEED'] ? (error as Error).stack : (error as Error).message;
+        failures.push(`NBOS_SEED=${seed} npx tsx test/swarm.slow.test.ts  # ${name}: ${text}`);
+        if (process.env['NBOS_SEED']) console.log(JSON.stringify(drawn.config));
       }
-      assert.is(failures.join('\n'), '');
-    });
+    }
+    assert.is(failures.join('\n'), '');
+  });
 }
 
 test('cells that wait for days for a host without a faulty GPU are answered', () =>

@@ -2,6 +2,7 @@ import { blocksDrain } from '../gpus/own-gpu.ts';
 import { isOffGpu, newProcess } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
+import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import {
   devicesIn,
   hasCuda,
@@ -9,16 +10,19 @@ import {
   processIn,
   type TrackedProcess,
 } from '../state/gpu.ts';
-import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
-import { gpuUseOf, isBeingMoved, type Session } from '../state/session.ts';
+import { reservedAgainst } from '../state/nominations.ts';
+import { gpuUseOf, type Session, isAvailable } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /** Lists the GPUs that a notebook could use, and what runs on them. */
 
+/** A place where a waiting cell could run, if it had room. */
 export interface Candidate {
+  /** -1 if a replica must migrate to the host first */
   readonly replica: number;
   readonly host: Host;
+  /** the GPU to share; -1 for a cell that gets whole GPUs */
   readonly gpu: number;
   /** the replica's process; a blank record if it has never used a GPU */
   readonly proc: TrackedProcess;
@@ -48,8 +52,8 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
   const last = lastHost && processIn(lastHost, session.lastContainer);
   const isTied = lastHost !== undefined && (session.pinned || last?.canRestart === false);
   const candidates: Candidate[] = [];
-  for (const [replica, { host: id, container, state: at }] of session.replicas.entries()) {
-    if (at !== 'ready' || isBeingMoved(session, replica)) continue;
+  for (const [replica, { host: id, container }] of session.replicas.entries()) {
+    if (!isAvailable(session, replica)) continue;
     const host = state.hosts[id]!;
     if (host.isSuspect || (isTied && host !== lastHost)) continue;
     const proc = processIn(host, container) ?? newProcess(container, session.id);
@@ -83,15 +87,11 @@ export function sizeMb({ host, gpu }: Candidate): number {
 }
 
 /** Whether the cell may join the GPU: no cell has all of it, and none has reserved it. */
-export function isOpenTo(state: State, { id }: Execution, { host, gpu, proc }: Candidate): boolean {
-  const { cells, reservedFor } = host.gpus[gpu]!;
-  if (reservedFor !== -1 && reservedFor !== id) return false;
-  if (!canShare(host, gpu)) return false;
-  if (host.reservedFor === -1 || host.reservedFor === id) return true;
-  // Another cell has reserved this host and waits for whole GPUs. Under fair sharing, that cell has
-  // also reserved the busy GPUs that it needs, so other busy GPUs stay open. A process may use a
-  // GPU that it already holds, because the waiting cell may need that process to finish.
-  return (cells > 0 && state.isFairShare) || (proc.held & (1 << gpu)) !== 0;
+export function isOpenTo(state: State, cell: Execution, { host, gpu, proc }: Candidate): boolean {
+  if (!canShare(host, gpu) || (reservedAgainst(state, host, cell) & (1 << gpu)) !== 0) return false;
+  // A process may use a GPU that it already holds on a host that a starving cell has reserved,
+  // because that cell may need the process to finish.
+  return host.reservedFor === -1 || host.reservedFor === cell.id || (proc.held & (1 << gpu)) !== 0;
 }
 
 /** The cells that run on the GPU, or are suspended and will return to it. */

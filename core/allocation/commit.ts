@@ -1,5 +1,5 @@
 import { type Handover, planHandover, type Step } from './handover.ts';
-import { displaced, gpuHostOf } from './host-view.ts';
+import { gpuHostOf, parkInRun } from './host-view.ts';
 import { chooseGpus, gpusHeldFor } from './whole-gpus.ts';
 import type { GpuPlan } from '../effects.ts';
 import { occupies } from '../gpus/booking.ts';
@@ -170,10 +170,6 @@ export function parkSuspended(state: State, host: Host, execution: Execution, us
   const { devices } = execution.turn!;
   if ((proc.devices & devices) !== devices) setGpus(proc, devicesIn(devices));
   noteProcess(state, host, proc.container, { usedMb, canPark: true, canRestart: false });
-  for (const each of displaced(state, host, proc) ?? []) {
-    endProcess(each, 'ended');
-    state.totals.restarts++;
-  }
-  proc.state = 'parked';
+  state.totals.restarts += parkInRun(state, host, proc);
   state.totals.parkings++;
 }

@@ -5,9 +5,10 @@ import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { ratioWith } from '../hosts/subscription.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, processIn } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
 import { mustStay } from '../state/must-stay.ts';
 import { fitsIn, ZERO } from '../state/resources.ts';
-import { isBeingMoved, type Replica, type Session } from '../state/session.ts';
+import { type Replica, type Session, isAvailable } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /**
@@ -17,16 +18,21 @@ import type { State } from '../state/state.ts';
  * in serve.ts).
  */
 
-function canLead(state: State, session: Session, index: number, execution: Execution): boolean {
+/** Whether the replica can run the cell on whole GPUs now. `host` may be a trial copy of its host. */
+export function canLead(
+  state: State,
+  session: Session,
+  index: number,
+  execution: Execution,
+  host?: Host,
+): boolean {
   const replica = session.replicas[index]!;
   return (
-    replica.state === 'ready' &&
-    !isBeingMoved(session, index) &&
-    (execution.yielded & (1 << index)) === 0 &&
-    hasRoomFor(state, replica, execution) &&
+    isAvailable(session, index, execution.yielded) &&
+    hasRoomFor(state, replica, execution, host) &&
     // Skip a replica whose process has lost its GPUs and cannot be restarted on others, because
     // that replica would decline to run the cell.
-    shutOut(state, replica, execution.need.gpuMillis)?.canRestart !== false
+    shutOut(state, replica, execution.need.gpuMillis, host)?.canRestart !== false
   );
 }
 

@@ -1,3 +1,9 @@
+import { type Candidate, cellsOn, claimOf, expectedMs, isOpenTo } from './candidates.ts';
+import { moveMs, unsavedMs } from './costs.ts';
+import { type Handover, planHandover, type Step } from './handover.ts';
+import { gpuHostOf } from './host-view.ts';
+import { sweepReadyAt } from './sweeps.ts';
+import { evictionAt, waitingSince, overflowAt } from './thrashing.ts';
 import { contextMbOf } from '../gpus/booking.ts';
 import { isOffGpu } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
@@ -5,12 +11,6 @@ import type { Execution } from '../state/execution.ts';
 import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { type Candidate, cellsOn, claimOf, expectedMs, isOpenTo } from './candidates.ts';
-import { moveMs, unsavedMs } from './costs.ts';
-import { type Handover, planHandover, type Step } from './handover.ts';
-import { gpuHostOf } from './host-view.ts';
-import { sweepReadyAt } from './sweeps.ts';
-import { evictionAt, overflowsAt, waitingSince } from './thrashing.ts';
 
 /** Finds the GPUs on which a cell can start beside others, and when. */
 
@@ -22,9 +22,7 @@ export interface Offer {
   readonly readyAt: number;
   /** the steps of the handover; none for an offer that is not planned yet */
   readonly steps: readonly Step<TrackedProcess>[];
-  /** whether another notebook's process must end */
-  readonly endsOthers: boolean;
-  /** whether the host already has as many notebooks in use as it can hold; see `overflowAt` */
+  /** see `Plan` */
   readonly isOverflow: boolean;
 }
 
@@ -59,47 +57,38 @@ export function leaveAt(state: State, cell: Execution, candidates: readonly Cand
   return since + Math.round(patienceMs + unsavedMs(state, home.host, home.proc, since));
 }
 
-/** Whether another cell has just been suspended for this one, which must not then wait on. */
-export function hasTurn(state: State, { id }: Execution, { host, gpu }: Candidate): boolean {
-  if (host.gpus[gpu]!.reservedFor !== id) return false;
-  return cellsOn(state, host, gpu).some(
-    (each) => each.id !== id && each.waitingSince === state.now,
-  );
-}
-
 export function busyMs(state: State, { host, gpu }: Candidate): number {
   const cells = cellsOn(state, host, gpu).filter((each) => !isOffGpu(state, each));
   return Math.max(0, ...cells.map((each) => expectedMs(state, each)));
 }
 
 export function offersAt(state: State, cell: Execution, candidates: readonly Candidate[]): Offer[] {
-  const offers: Offer[] = [];
-  const overflows = overflowsAt(state, cell, candidates);
-  for (const [index, candidate] of candidates.entries()) {
-    if (!isOpenTo(state, cell, candidate)) continue;
-    const { host, proc, gpu } = candidate;
-    const overflowAt = overflows[index];
-    const isOverflow = overflowAt !== undefined;
-    if (isOverflow && overflowAt > state.now && !hasTurn(state, cell, candidate)) {
-      if (offers.at(-1)?.candidate.host !== host) offers.push(laterOffer(candidate, overflowAt));
-      continue;
-    }
-    const claim = claimOf(state, cell, candidate);
-    const plan = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
-    if (plan.blockers.length > 0) continue;
-    const readyAt = startAt(state, cell, candidate, plan);
-    if (readyAt === Infinity) continue;
-    const endsOthers = plan.steps.some(({ kind, of }) => kind === 'end' && of !== proc);
-    offers.push({
-      candidate,
-      claim: outlasting(state, candidate, claim, plan),
-      steps: plan.steps,
-      isOverflow,
-      endsOthers,
-      readyAt,
-    });
-  }
-  return offers;
+  return candidates.flatMap((candidate) => offerAt(state, cell, candidate) ?? []);
+}
+
+/** What the cell gets on this GPU, and when. Undefined if the GPU has no room. */
+export function offerAt(state: State, cell: Execution, candidate: Candidate): Offer | undefined {
+  if (!isOpenTo(state, cell, candidate)) return undefined;
+  const { host, proc, gpu } = candidate;
+  const admittedAt = overflowAt(state, cell, candidate);
+  if (admittedAt !== undefined && admittedAt > state.now) return laterOffer(candidate, admittedAt);
+  const claim = claimOf(state, cell, candidate);
+  const handover = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
+  if (handover.blockers.length > 0) return undefined;
+  const { steps } = handover;
+  const readyAt = Math.max(
+    evictionAt(state, cell, candidate, handover),
+    sweepReadyAt(state, cell, host, gpu),
+  );
+  if (readyAt === Infinity) return undefined;
+  const pushesOut = !hasCuda(proc) && steps.some(({ kind, of }) => kind === 'end' && of !== proc);
+  return {
+    candidate,
+    claim: outlasting(state, candidate, claim, handover),
+    steps,
+    isOverflow: admittedAt !== undefined || pushesOut,
+    readyAt,
+  };
 }
 
 /**
@@ -121,18 +110,7 @@ function outlasting(
 /** Offers a cell a GPU that it may not use before `readyAt`, so no evictions are planned yet. */
 export function laterOffer(candidate: Candidate, readyAt: number): Offer {
   const claim = { needMb: 0, spareMb: 0 };
-  return { candidate, claim, steps: [], isOverflow: false, endsOthers: true, readyAt };
-}
-
-/** When the cell may start by this plan. */
-export function startAt(
-  state: State,
-  cell: Execution,
-  candidate: Candidate,
-  plan: Handover<TrackedProcess>,
-): number {
-  const { host, gpu } = candidate;
-  return Math.max(evictionAt(state, cell, candidate, plan), sweepReadyAt(state, cell, host, gpu));
+  return { candidate, claim, steps: [], isOverflow: false, readyAt };
 }
 
 /** Whether nothing is known of a cell's memory, except that it needs a CUDA context. */

@@ -32,7 +32,6 @@ export function plainOffer(
       claim: { needMb, spareMb: 0 },
       readyAt: state.now,
       steps: [],
-      endsOthers: false,
       isOverflow: false,
     }
   );

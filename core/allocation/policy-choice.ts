@@ -1,3 +1,15 @@
+import { type Candidate, cellsOn, longCellsOn, sizeMb } from './candidates.ts';
+import type { StepKind } from './handover.ts';
+import {
+  busyMs,
+  isNewcomer,
+  laterOffer,
+  leaveAt,
+  leavingMs,
+  type Offer,
+  offersAt,
+} from './offers.ts';
+import { uncommittedMb } from './thrashing.ts';
 import { askGpu } from '../asking/choices.ts';
 import { isSmallGpu } from '../gpus/choice.ts';
 import { isOffGpu } from '../gpus/processes.ts';
@@ -9,19 +21,6 @@ import type { Execution } from '../state/execution.ts';
 import { hasCuda, processIn } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import { type State, viewOf } from '../state/state.ts';
-import { type Candidate, cellsOn, longCellsOn, sizeMb } from './candidates.ts';
-import type { StepKind } from './handover.ts';
-import {
-  busyMs,
-  hasTurn,
-  isNewcomer,
-  laterOffer,
-  leaveAt,
-  leavingMs,
-  type Offer,
-  offersAt,
-} from './offers.ts';
-import { uncommittedMb } from './thrashing.ts';
 
 /** Lets the policy choose among the shared GPUs that the scheduler's rules allow. */
 
@@ -37,9 +36,6 @@ export function chosenOffer(
   cell: Execution,
   candidates: readonly Candidate[],
 ): Offer | 'wait' | undefined {
-  const reserved = candidates.filter((each) => hasTurn(state, cell, each));
-  const [due] = reserved.length > 0 ? offersAt(state, cell, reserved) : [];
-  if (due !== undefined) return { ...due, readyAt: state.now };
   const offers = offersFor(state, cell, candidates);
   const ready = offers.filter(({ readyAt }) => readyAt <= state.now);
   if (ready.length === 0) return minBy(offers, ({ readyAt }) => [readyAt]);

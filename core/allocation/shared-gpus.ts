@@ -1,10 +1,12 @@
 import { type Candidate, candidatesOfCell, longCellsOn } from './candidates.ts';
-import { isWorthLeaving, leaveAt, type Offer } from './offers.ts';
+import { planHandover } from './handover.ts';
+import { gpuHostOf } from './host-view.ts';
+import { isWorthLeaving, leaveAt, type Offer, offerAt } from './offers.ts';
 import { plainOffer } from './plain.ts';
 import { chosenOffer, hasBuiltInChoice } from './policy-choice.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasCuda } from '../state/gpu.ts';
-import type { Host } from '../state/host.ts';
+import { hasCuda, type MemoryClaim } from '../state/gpu.ts';
+import { type Host, canShare } from '../state/host.ts';
 import { type Plan, WAIT, type Wait } from '../state/plan.ts';
 import type { State } from '../state/state.ts';
 
@@ -25,17 +27,27 @@ export function planSharedGpu(
   return planOf(offer);
 }
 
-function planOf({ candidate, claim, isOverflow, endsOthers }: Offer): Plan {
-  const { host, replica, gpu, isMove, proc } = candidate;
-  return {
-    kind: 'plan',
-    host: host.id,
-    replica,
-    devices: 1 << gpu,
-    isMove,
-    claim,
-    isOverflow: isOverflow || (endsOthers && !hasCuda(proc)),
-  };
+function planOf({ candidate, claim, isOverflow }: Offer): Plan {
+  const { host, replica, gpu, isMove } = candidate;
+  return { kind: 'plan', host: host.id, replica, devices: 1 << gpu, isMove, claim, isOverflow };
+}
+
+export function planSharedGpuAt(
+  state: State,
+  cell: Execution,
+  candidate: Candidate,
+): Plan | undefined {
+  const offer = offerAt(state, cell, candidate);
+  return offer !== undefined && offer.readyAt <= state.now ? planOf(offer) : undefined;
+}
+
+export function sharedGpuFits(
+  state: State,
+  { host, gpu, proc }: Candidate,
+  claim: MemoryClaim,
+): boolean {
+  const { blockers } = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
+  return canShare(host, gpu) && blockers.length === 0;
 }
 
 /**

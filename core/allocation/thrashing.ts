@@ -61,8 +61,15 @@ export function evictionAt(
  * parking, each further one pushes another out to the disk. Such newcomers enter one at a time and
  * far apart. Returns when to try this cell again, or undefined if the host is not that full.
  */
-function overflowAt(state: State, cell: Execution, { host, proc }: Candidate): number | undefined {
+export function overflowAt(
+  state: State,
+  cell: Execution,
+  candidate: Candidate,
+): number | undefined {
+  const { proc } = candidate;
   if (hasCuda(proc) || cell.state === 'suspended') return undefined;
+  // Suspending a cell makes a host no emptier, so a trial copy of the host does not count.
+  const host = state.hosts[candidate.host.id]!;
   if (!state.crowds.has(host)) state.crowds.set(host, crowdOn(state, host));
   const crowd = state.crowds.get(host);
   if (crowd === undefined) return undefined;
@@ -157,17 +164,4 @@ export function uncommittedMb({
     mb -= other.state === 'parked' ? other.keptMb : (other.claim?.spareMb ?? 0);
   }
   return mb;
-}
-
-/** `overflowAt` for each candidate. The candidates of one host must follow each other. */
-export function overflowsAt(
-  state: State,
-  cell: Execution,
-  candidates: readonly Candidate[],
-): (number | undefined)[] {
-  let at: number | undefined;
-  return candidates.map((candidate, index) => {
-    if (candidate.host !== candidates[index - 1]?.host) at = overflowAt(state, cell, candidate);
-    return at;
-  });
 }

@@ -1,33 +1,36 @@
-import {
-  awaitedGpus,
-  gpusFor,
-  gpusToResume,
-  isSmallGpu,
-  suits,
-  takenGpus,
-} from '../gpus/choice.ts';
+import type { Candidate } from './candidates.ts';
+import { awaitsPinned, chooseExecutor, canLead } from './election.ts';
+import { survey, wayOut } from './evict.ts';
+import { displaced } from './host-view.ts';
+import { awaitedGpus, gpusFor, isSmallGpu, suits, takenGpus, isMovable } from '../gpus/choice.ts';
 import { awaitsOwnGpu, homeOf } from '../gpus/own-gpu.ts';
+import { newProcess } from '../gpus/processes.ts';
+import { admitsMigration, couldHold } from '../hosts/admission.ts';
+import { canBeginMove } from '../kernels/moves.ts';
 import type { Execution } from '../state/execution.ts';
-import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
-import { type Allocations, countBits, devicesAreFree, type Host } from '../state/host.ts';
+import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import {
+  type Allocations,
+  countBits,
+  devicesAreFree,
+  type Host,
+  devicesServe,
+} from '../state/host.ts';
 import { isReservedAgainst } from '../state/ledger.ts';
 import { type Plan, WAIT, type Wait } from '../state/plan.ts';
 import { copyVector, fitsIn } from '../state/resources.ts';
+import { isAvailable, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { awaitsPinned, chooseExecutor } from './election.ts';
-import { survey, wayOut } from './evict.ts';
-import { displaced } from './host-view.ts';
 
 /** Plans for a cell that gets its GPUs to itself. */
 
 export function planWholeGpus(state: State, cell: Execution): Plan | Wait {
   if (cell.state === 'suspended')
-    return planResume(state, cell, state.hosts[cell.ranOn]!) ?? WAIT.paused;
+    return planWholeGpusAt(state, cell, wholeCandidates(state, cell)[0]!) ?? WAIT.paused;
   const session = state.sessions[cell.session]!;
   const home = homeOf(state, session, cell);
-  if (!home && (awaitsOwnGpu(state, session, cell) || awaitsPinned(state, session, cell)))
-    return WAIT.ownGpus;
+  if (!home && awaitsLastExecutor(state, cell)) return WAIT.ownGpus;
   const replica = home ? session.lastReplica : chooseExecutor(state, session, cell);
   if (replica === -1) return WAIT.noGpus;
   const { host: id, container } = session.replicas[replica]!;
@@ -40,25 +43,105 @@ export function planMigration(state: State, cell: Execution, host: Host): Plan {
   return wholePlan(host, -1, chooseGpus(state, host, -1, cell));
 }
 
-function planResume(state: State, cell: Execution, host: Host): Plan | undefined {
-  const { need, id, replica } = cell;
-  const { devices } = cell.turn!;
-  if (isReservedAgainst(state, host, need, id)) return undefined;
-  const free = freeCapacity(host, processIn(host, cell.container)?.held ?? 0);
-  const fits =
-    fitsIn(need, free.idle) &&
-    devicesAreFree(free, need.gpuMillis, devices) &&
-    (gpusToResume(state, cell) & ~devices & ~free.freeDevices) === 0;
-  return fits ? wholePlan(host, replica, devices) : undefined;
+/** Whether the cell still waits for the process that ran its kernel's previous cell. */
+export function awaitsLastExecutor(state: State, cell: Execution): boolean {
+  const session = state.sessions[cell.session]!;
+  return awaitsOwnGpu(state, session, cell) || awaitsPinned(state, session, cell);
 }
 
-function wholePlan({ id: host }: Host, replica: number, devices: number): Plan {
+/**
+ * The places where the cell could run without losing a value. A process that is bound to GPUs has
+ * two: its own GPUs, and others after a restart. A suspended cell has only the GPUs that it had.
+ */
+export function wholeCandidates(state: State, cell: Execution): Candidate[] {
+  const session = state.sessions[cell.session]!;
+  const place = (replica: number, host: Host, container: number): Candidate => {
+    const proc = processIn(host, container) ?? newProcess(container, session.id);
+    return { replica, host, gpu: -1, proc, isMove: false };
+  };
+  if (cell.state === 'suspended')
+    return [place(cell.replica, state.hosts[cell.ranOn]!, cell.container)];
+  const candidates: Candidate[] = [];
+  for (const [index, { host: id, container }] of session.replicas.entries()) {
+    if (!isAvailable(session, index, cell.yielded)) continue;
+    const home = place(index, state.hosts[id]!, container);
+    const isBound = boundGpus(state, cell, home) !== 0;
+    const isTied = session.pinned || (isBound && !home.proc.canRestart);
+    if (isTied && index === session.lastReplica && isOpen(home.host)) return [home];
+    candidates.push(home);
+    if (isBound && home.proc.canRestart) candidates.push({ ...home, isMove: true });
+  }
+  if (!mayMigrate(state, session) || !canBeginMove(state, session)) return candidates;
+  const proc = newProcess(-1, session.id);
+  for (const host of state.up.map((id) => state.hosts[id]!))
+    if (couldHold(state, host, session))
+      candidates.push({ replica: -1, host, gpu: -1, proc, isMove: false });
+  return candidates;
+}
+
+export function isOpen({ state, isSuspect }: Host): boolean {
+  return state === 'up' && !isSuspect;
+}
+
+/** A cell waits for a replica's process to restart, which is faster than starting another one. */
+export function mayMigrate({ policy }: State, { replicas }: Session): boolean {
+  return policy.migrates === true && replicas.every(({ state }) => state !== 'recovering');
+}
+
+/** The particular GPUs that the cell needs in this place, as a bit set; 0 if any will do. */
+export function boundGpus(state: State, cell: Execution, { proc, isMove }: Candidate): number {
+  if (cell.state === 'suspended') return cell.turn!.devices | (hasCuda(proc) ? proc.devices : 0);
+  const { gpuMillis } = cell.need;
+  const isBound =
+    !isMove && suits(proc, gpuMillis) && hasCuda(proc) && !isMovable(state, proc, gpuMillis);
+  return isBound ? proc.devices : 0;
+}
+
+export function planWholeGpusAt(
+  state: State,
+  cell: Execution,
+  candidate: Candidate,
+): Plan | undefined {
+  const { host, replica, proc, isMove } = candidate;
+  const session = state.sessions[cell.session]!;
+  const isSuspended = cell.state === 'suspended';
+  let isAdmitted: boolean;
+  if (isSuspended) isAdmitted = !isReservedAgainst(state, host, cell.need, cell);
+  else if (replica === -1) isAdmitted = admitsMigration(state, host, session, cell);
+  else isAdmitted = canLead(state, session, replica, cell, host);
+  if (!isAdmitted) return undefined;
+  const devices = isSuspended ? cell.turn!.devices : chooseGpus(state, host, proc.container, cell);
+  return wholeGpusFit(state, cell, candidate, devices)
+    ? wholePlan(host, replica, devices, isMove)
+    : undefined;
+}
+
+/** Whether the host has free capacity for the cell on the GPUs `devices`; 0 stands for any. */
+export function wholeGpusFit(
+  state: State,
+  cell: Execution,
+  candidate: Candidate,
+  devices: number,
+): boolean {
+  const { need } = cell;
+  const { host, proc } = candidate;
+  const free = freeCapacity(host, gpusHeldFor(host, proc));
+  if (!fitsIn(need, free.idle)) return false;
+  if (devices === 0) return devicesServe(free, need.gpuMillis);
+  const bound = boundGpus(state, cell, candidate);
+  if (bound !== 0 && (devices & ~bound) !== 0) return false;
+  // A parked process returns to all its GPUs, even if the cell asks for fewer.
+  const further = cell.state === 'suspended' || proc.state === 'parked' ? bound & ~devices : 0;
+  return devicesAreFree(free, need.gpuMillis, devices) && (further & ~free.freeDevices) === 0;
+}
+
+function wholePlan({ id: host }: Host, replica: number, devices: number, isMove = false): Plan {
   return {
     kind: 'plan',
     host,
     replica,
     devices,
-    isMove: false,
+    isMove,
     claim: undefined,
     isOverflow: false,
   };

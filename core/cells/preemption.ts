@@ -1,55 +1,82 @@
-import { candidatesOfCell } from '../allocation/candidates.ts';
+import { candidatesFor, placeOf, hasCapacity } from '../allocation/plan.ts';
+import { type Preemption, findPreemption } from '../allocation/preempt.ts';
+import { isUnaffected } from './retries.ts';
+import { startAsPlanned } from './serve.ts';
+import { suspend } from './suspension.ts';
+import { stopWaiting } from './waiting.ts';
 import { haveSameUser, isJobInLine } from '../fair-share/jobs.ts';
 import { awaitsTurnTimer } from '../fair-share/ranks.ts';
 import { maxMbOf } from '../fair-share/time-slices.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { type Execution, isDeferred } from '../state/execution.ts';
+import { remainingVictims, setNomination } from '../state/nominations.ts';
 import { URGENCY } from '../state/share.ts';
-import type { State } from '../state/state.ts';
-import { Reservations } from './old-reservations.ts';
-import { preemptionForMemory } from './old-shared.ts';
-import { preemptionForWholeGpus } from './old-whole.ts';
-import { isUnaffected } from './retries.ts';
-import { suspend } from './suspension.ts';
+import { type State, fact } from '../state/state.ts';
 
 /** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
 const MAX_CLAIMANTS = 64;
 
 /**
- * Preemption under fair sharing. In queue order, each waiting cell reserves the GPUs that it can
- * have soonest, and suspends the cells in its way. Every pass starts afresh, so that no reservation
- * goes stale. A cell keeps what it has reserved only while a suspension is under way for it, or
- * while it `canAwaitTimer`.
+ * Preemption under fair sharing. In queue order, each waiting cell is nominated for the GPUs that it
+ * can have soonest, and suspends the cells in its way once they have had their time slices.
  */
-export function makeWay(state: State): void {
-  if (state.queue.size + state.reservedGpus === 0 || !state.config.deviceIds) return;
-  if (state.policy.commit !== 'execution') return;
+export function preemptCells(state: State): void {
+  if (state.queue.size === 0 || !state.config.deviceIds || !state.keepsKernels || state.reserves)
+    return;
   const waiting = state.queue.inOrder();
-  const reservations = new Reservations(state, waiting);
   // Whole GPUs stand idle while they are reserved, so only one cell may reserve them in advance.
   let mayAwait = true;
-  for (const cell of waiting.slice(0, MAX_CLAIMANTS)) {
-    if (reservations.served.has(cell) || cell.isOverQuota || isHeldBack(state, cell)) continue;
-    if (isDeferred(cell)) continue;
-    const shares = sharesGpu(state, cell);
-    if (shares && canAwaitTimer(state, cell)) {
-      reservations.renew(cell);
+  for (const [rank, cell] of waiting.entries()) {
+    if (cell.nomination?.isDue) continue;
+    if (rank >= MAX_CLAIMANTS || cell.isOverQuota || isDeferred(cell)) {
+      setNomination(state, cell, undefined);
       continue;
     }
-    const candidates = shares ? candidatesOfCell(state, cell) : [];
-    const isWhole = candidates.length === 0;
-    const min = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
-    const open = candidates.filter(({ host }) => !reservations.hosts.has(host));
-    const found = isWhole
-      ? preemptionForWholeGpus(state, cell, reservations.affectedHosts, min)
-      : preemptionForMemory(state, cell, open, reservations.gpus, min);
-    if (found === undefined || (!found.isDue && wouldOvertake(state, cell, waiting))) continue;
+    if (sharesGpu(state, cell) && canAwaitTimer(state, cell)) continue;
+    const places = candidatesFor(state, cell);
+    const isWhole = places[0]?.gpu === -1;
+    const consent = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
+    const found = findPreemption(state, cell, places, consent);
+    if (found === undefined || (!found.isDue && wouldOvertake(state, cell, waiting))) {
+      setNomination(state, cell, undefined);
+      continue;
+    }
     if (isWhole && !found.isDue) mayAwait = false;
-    reservations.add(cell, found, isWhole);
-    for (const victim of found.isDue ? found.victims : [])
-      if (victim.state === 'running') suspend(state, victim, maxMbOf(state, victim, cell));
+    nominateCell(state, cell, found);
   }
-  reservations.apply();
+}
+
+function nominateCell(
+  state: State,
+  cell: Execution,
+  { plan, victims, gpus, isDue }: Preemption,
+): void {
+  if (plan.claim === undefined && cell.nomination?.plan.host !== plan.host)
+    fact(state, 'keep', plan.host, cell.session, cell.cell, cell.need.gpuMillis, '');
+  setNomination(state, cell, { plan, victims: victims.map(({ ticket }) => ticket), gpus, isDue });
+  for (const victim of isDue ? victims : [])
+    if (victim.state === 'running') suspend(state, victim, maxMbOf(state, victim, cell));
+}
+
+/**
+ * Starts each cell whose victims have left, by its stored plan and whatever its rank is by now.
+ * Withdraws a nomination that a fault, a refusal or a process's growth has made useless.
+ */
+export function startNominees(state: State): void {
+  for (const cell of state.nominees.filter(({ nomination }) => nomination!.isDue)) {
+    const { plan } = cell.nomination!;
+    const place = placeOf(state, cell, plan);
+    const victims = remainingVictims(state, cell.nomination!);
+    if (place !== undefined && victims.length === 0 && hasCapacity(state, cell, place, plan)) {
+      startAsPlanned(state, cell, plan);
+      stopWaiting(state, cell);
+    } else if (
+      place === undefined ||
+      victims.length === 0 ||
+      victims.some((each) => each.state === 'running')
+    )
+      setNomination(state, cell, undefined);
+  }
 }
 
 /** Whether the search for cells to suspend for `cell` can wait for the periodic `turns` timer. */
@@ -58,11 +85,6 @@ function canAwaitTimer(state: State, cell: Execution): boolean {
   const changed = state.marks.sharedGpus;
   if (!state.turnTimerArmed || cell.waitingSince === state.now) return false;
   return changed.length > 0 && isUnaffected(state, cell, changed);
-}
-
-/** A suspended cell that was just taken over from another scheduler cannot resume yet. */
-function isHeldBack({ now }: State, { state, turn }: Execution): boolean {
-  return state === 'suspended' && now < turn!.refusedUntil;
 }
 
 function hasWaitedTooLong({ now, config }: State, { turn, waitingSince }: Execution): boolean {

@@ -21,20 +21,16 @@ export function isUnaffected(state: State, cell: Execution, changed: readonly nu
 /** Records the planner's latest answer, and sets the timer of a wait that ends by itself. */
 export function noteWait(state: State, cell: Execution, wait: Wait | undefined): void {
   const { now } = state;
-  // A policy's 'wait' holds until the clock advances. Otherwise two cells could loop for ever, each
-  // reserving a GPU and then refusing it.
-  if (wait?.reason === 'policy') cell.deferredAt = now;
-  else if (cell.deferredAt !== now) cell.deferredAt = undefined;
-  if (wait?.reason === 'no-memory' || wait === undefined) cell.nextTry = undefined;
+  cell.wait = wait;
+  cell.retryAt = 0;
   if (wait?.reason !== 'too-soon') return;
   isDueElseWake(state, state.hosts[wait.host]!, wait.until);
   // Cells are retried at the same moments, so that they keep their order.
-  const at = now - (now % RETRY_MS) + RETRY_MS;
-  const isFarOff = wait.until > now + LONG_WAIT_MS;
-  cell.nextTry = isFarOff ? { at, host: wait.host } : undefined;
+  if (wait.until > now + LONG_WAIT_MS) cell.retryAt = now - (now % RETRY_MS) + RETRY_MS;
 }
 
 /** Whether the next attempt to start the cell is postponed. If so, sets a timer for it. */
-export function isBackingOff(state: State, { nextTry }: Execution): boolean {
-  return nextTry !== undefined && !isDueElseWake(state, state.hosts[nextTry.host]!, nextTry.at);
+export function isBackingOff(state: State, { wait, retryAt, nomination }: Execution): boolean {
+  if (wait?.reason !== 'too-soon' || nomination !== undefined) return false;
+  return !isDueElseWake(state, state.hosts[wait.host]!, retryAt);
 }

@@ -1,13 +1,18 @@
 import { commit } from '../allocation/commit.ts';
 import { planFor } from '../allocation/plan.ts';
 import { migrationTime } from '../allocation/shared-gpus.ts';
-import { planMigration } from '../allocation/whole-gpus.ts';
+import { planMigration, mayMigrate } from '../allocation/whole-gpus.ts';
 import { askPlace, askTarget } from '../asking/choices.ts';
+import { noteReason } from './answer.ts';
+import { serveGang } from './gang.ts';
+import { noteWait } from './retries.ts';
+import { beginRun } from './run.ts';
+import { resume } from './suspension.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { maxClaimed } from '../hosts/subscription.ts';
-import { drainTarget, startMove, whyStuck } from '../kernels/moves.ts';
+import { drainTarget, startMove, whyStuck, canBeginMove } from '../kernels/moves.ts';
 import { isDueElseWake } from '../sharing/review.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { allowedGpus } from '../state/gpu-types.ts';
@@ -18,11 +23,6 @@ import { fitsIn } from '../state/resources.ts';
 import { avoidsHosts, isUsable, type Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import type { Served, WaitClass } from '../state/wait-queue.ts';
-import { noteReason } from './answer.ts';
-import { serveGang } from './gang.ts';
-import { noteWait } from './retries.ts';
-import { beginRun } from './run.ts';
-import { resume } from './suspension.ts';
 
 /**
  * Makes one attempt to bind GPUs to an execution, on its kernel or in a container of its own.
@@ -83,12 +83,8 @@ function serveOnKernel(
 ): Served {
   const plan = planFor(state, cell);
   noteWait(state, cell, plan.kind === 'wait' ? plan : undefined);
-  if (plan.kind === 'wait' && plan.reason === 'no-gpus') {
-    // Wait for a replica's process to restart: that is faster than starting one on another host.
-    const isRecovering = session.replicas.some(({ state: at }) => at === 'recovering');
-    const migrates = state.policy.migrates && !isRecovering;
-    return migrates ? migrate(state, session, cell, only, group) : 'blocked-self';
-  }
+  if (plan.kind === 'wait' && plan.reason === 'no-gpus')
+    return mayMigrate(state, session) ? migrate(state, session, cell, only, group) : 'blocked-self';
   if (leavesSharedGpus(state, cell, plan) && migrate(state, session, cell, null, null) === 'served')
     return 'served';
   if (plan.kind === 'wait') return 'blocked-self';
@@ -117,15 +113,6 @@ export function startAsPlanned(state: State, cell: Execution, plan: Plan): void 
     const container = state.containers.get(session.replicas[replica]!.container)!;
     beginRun(state, session, cell, replica, container);
   }
-}
-
-/**
- * Whether a replica of the kernel may begin to migrate: not during another migration, and not if
- * the kernel's only replica is on a host that misses heartbeats.
- */
-export function canBeginMove(state: State, session: Session): boolean {
-  if (session.migrations.length > 0) return false;
-  return session.replicaCount > 1 || !state.hosts[session.replicas[0]!.host]!.isSuspect;
 }
 
 /** Moves a replica to a host that can run the execution now, if there is one. */

@@ -1,5 +1,22 @@
 import { candidatesOfCell } from '../allocation/candidates.ts';
 import { chooseAgain } from '../allocation/commit.ts';
+import { noteReason, reject, retry } from './answer.ts';
+import { explainRefusals } from './explain.ts';
+import { askForGangHosts } from './gang-waiting.ts';
+import { startNominees } from './preemption.ts';
+import { awaitQuota } from './quota.ts';
+import { isBackingOff, isUnaffected } from './retries.ts';
+import { beginRun } from './run.ts';
+import { serve } from './serve.ts';
+import {
+  countOnHostsAgain,
+  dropUselessReservation,
+  keepWaiting,
+  mustQueue,
+  reserveForOldest,
+  startWaiting,
+  stopWaiting,
+} from './waiting.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { holdGpus } from '../gpus/stuck.ts';
 import { couldEverFit } from '../hosts/admission.ts';
@@ -15,22 +32,6 @@ import { fitsIn } from '../state/resources.ts';
 import { isUsable, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import type { WaitClass } from '../state/wait-queue.ts';
-import { noteReason, reject, retry } from './answer.ts';
-import { explainRefusals } from './explain.ts';
-import { askForGangHosts } from './gang-waiting.ts';
-import { awaitQuota } from './quota.ts';
-import { isBackingOff, isUnaffected } from './retries.ts';
-import { beginRun } from './run.ts';
-import { serve } from './serve.ts';
-import {
-  countOnHostsAgain,
-  endVainReservation,
-  keepWaiting,
-  mustQueue,
-  reserveForOldest,
-  startWaiting,
-  stopWaiting,
-} from './waiting.ts';
 
 /**
  * Starts the cells that event handlers flagged in `state.marks` and, if GPUs were freed, the queued
@@ -45,9 +46,10 @@ export function startCells(state: State): void {
       markSharedGpus(state, hosts[at]!);
       rebookCells(state, state.hosts[hosts[at]!]!);
     }
-    if (!state.isFairShare) endVainReservation(state, state.hosts[hosts[at]!]!);
+    if (!state.isFairShare) dropUselessReservation(state, state.hosts[hosts[at]!]!);
   }
   if (state.crowds.size > 0) state.crowds.clear();
+  if (state.nominees.length > 0) startNominees(state);
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // Update reservations first, because a reservation that ends frees its host for the queue.
   if (hasRoom && !state.isFairShare) reserveForOldest(state, hosts);
@@ -55,7 +57,6 @@ export function startCells(state: State): void {
   while (hosts.length > 0) hosts.pop();
   marks.moves = false;
   if (hasRoom && state.reservations > 0) serveReserved(state);
-  if (hasRoom && state.reservedGpus > 0) serveOnReservedGpus(state, only);
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
     startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only);
@@ -242,18 +243,4 @@ function serveReserved(state: State): void {
     if (execution.reserved.length === 0 || serve(state, execution, null) !== 'served') continue;
     stopWaiting(state, execution);
   }
-}
-
-/**
- * Serves the waiting cells that have reserved GPUs, whatever their place in the queue. A cell's
- * rank may have fallen while others were suspended for it.
- */
-function serveOnReservedGpus(state: State, only: Host | null): void {
-  const ids = new Set<number>();
-  for (const id of state.up)
-    for (const { reservedFor } of state.hosts[id]!.gpus)
-      if (reservedFor !== -1) ids.add(reservedFor);
-  for (const execution of state.queue.select(({ id }) => ids.has(id)))
-    if (!isOutOfReach(state, execution, only) && serve(state, execution, null) === 'served')
-      stopWaiting(state, execution);
 }

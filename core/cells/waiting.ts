@@ -1,3 +1,5 @@
+import { noteReason, reject } from './answer.ts';
+import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/own-gpu.ts';
 import { stuckGpus } from '../gpus/stuck.ts';
@@ -12,10 +14,9 @@ import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { isOfGpuType } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
 import { markFleet } from '../state/marks.ts';
+import { setNomination } from '../state/nominations.ts';
 import { fitsIn, maxOf } from '../state/resources.ts';
 import { fact, type State } from '../state/state.ts';
-import { noteReason, reject } from './answer.ts';
-import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
 
 /** The bounded queue of cells that no host can serve now. */
 
@@ -94,6 +95,7 @@ export function stopWaiting(state: State, execution: Execution): void {
   execution.firstSince = -1;
   endNomination(state, execution);
   endExecutionReservations(state, execution);
+  if (execution.nomination !== undefined) setNomination(state, execution, undefined);
   // A multi-host job has left the queue, so let the next such job request hosts.
   if (execution.parts !== undefined) markFleet(state);
 }
@@ -129,7 +131,7 @@ export function reserveForOldest(state: State, hosts: readonly number[]): void {
  * Cancels the host's reservation for a waiting cell if the host can no longer serve that cell,
  * because processes that can be neither parked nor restarted occupy its GPUs.
  */
-export function endVainReservation(state: State, host: Host): void {
+export function dropUselessReservation(state: State, host: Host): void {
   if (host.reservedFor === -1 || host.heldDevices === 0) return;
   const execution = state.executions.slots.find(({ reserved }) => reserved.includes(host.id))!;
   if (!couldSuit(state, host, execution)) endExecutionReservations(state, execution);

@@ -1,9 +1,10 @@
 import { NbosError } from '../errors.ts';
 import type { UserShared } from '../events.ts';
+import { rankJobs } from './jobs.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
+import { markHost } from '../state/marks.ts';
 import { type Share, shareOf, shareToChange, URGENCY, usageNow, userOf } from '../state/share.ts';
 import type { State } from '../state/state.ts';
-import { rankJobs } from './jobs.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */
 
@@ -131,4 +132,10 @@ export function armTurnTimer(state: State): void {
   const wanted = Math.floor(state.config.timeSliceMs / RANKINGS_PER_SLICE) || MAX_PERIOD_MS;
   const at = state.now + Math.max(MIN_PERIOD_MS, Math.min(MAX_PERIOD_MS, wanted));
   state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
+}
+
+/** A cell may have risen above another that has reserved idle GPUs, so those hosts are tried again. */
+export function turnTimerFired(state: State): void {
+  state.turnTimerArmed = false;
+  for (const { nomination } of state.nominees) markHost(state, nomination!.plan.host);
 }

@@ -151,7 +151,3 @@ export function verdictFor(
   const canWait = !givesWayAtOnce(victim) && awaitsNewHost(state, claimant);
   return (isUnparkable || canWait) && !isTolerated ? 'never' : verdict;
 }
-
-export function holdsGpus({ state, need }: Execution): boolean {
-  return state !== 'suspended' && need.gpuMillis > 0;
-}

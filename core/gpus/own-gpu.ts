@@ -17,16 +17,21 @@ import { usedMbOf } from './processes.ts';
  */
 
 /** Whether the replica's host has room for the cell, counting the GPUs held for the replica. */
-export function hasRoomFor(state: State, replica: Replica, execution: Execution): boolean {
-  const { need, id } = execution;
-  const host = state.hosts[replica.host]!;
+export function hasRoomFor(
+  state: State,
+  replica: Replica,
+  execution: Execution,
+  host = state.hosts[replica.host]!,
+): boolean {
+  const { need } = execution;
   const isOpen = host.state === 'up' || blocksDrain(state, execution, replica);
   const proc = host.heldDevices === 0 ? undefined : processIn(host, replica.container);
   if (!hasAllowedGpus(state, host, execution, host.freeDevices | (proc?.held ?? 0))) return false;
-  if (proc === undefined || proc.held === 0) return canAllocate(state, host, need, id, isOpen);
+  if (proc === undefined || proc.held === 0)
+    return canAllocate(state, host, need, execution, isOpen);
   const lacking = Math.max(0, gpusFor(need.gpuMillis) - countBits(proc.held));
   const rest = { ...need, gpuMillis: 1000 * lacking };
-  if (lacking > 0) return canAllocate(state, host, rest, id, isOpen);
+  if (lacking > 0) return canAllocate(state, host, rest, execution, isOpen);
   // Ignore reservations: the cell that reserved the host may be waiting for this kernel to finish.
   return fitsIn(rest, host.idle) && isOpen && !host.isSuspect;
 }
@@ -56,20 +61,24 @@ export function homeOf(state: State, session: Session, execution: Execution) {
   if (execution.moves || execution.yielded !== 0) return;
   const host = state.hosts[replica.host]!;
   const proc = processIn(host, replica.container);
-  const { need, id } = execution;
+  const { need } = execution;
   if (proc === undefined || need.gpuMillis === 0) return;
   const isFree =
     (host.freeDevices & allowedGpus(state, host, execution) & proc.devices) === proc.devices;
   const fits = isFree && proc.cards.length * 1000 === need.gpuMillis;
-  return fits && canAllocate(state, host, need, id) ? proc : undefined;
+  return fits && canAllocate(state, host, need, execution) ? proc : undefined;
 }
 
 /**
  * Returns the replica's process if GPUs that the process is bound to, and needs for a cell of this
  * size, are in use by others. Otherwise returns undefined.
  */
-export function shutOut(state: State, replica: Replica, gpuMillis: number) {
-  const host = state.hosts[replica.host]!;
+export function shutOut(
+  state: State,
+  replica: Replica,
+  gpuMillis: number,
+  host = state.hosts[replica.host]!,
+) {
   const proc = processIn(host, replica.container);
   if (!suits(proc, gpuMillis) || !hasCuda(proc) || isMovable(state, proc, gpuMillis)) return;
   const taken = takenGpus(host, proc, gpuMillis) | (proc.held === 0 ? held(host, proc) : 0);

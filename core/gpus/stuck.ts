@@ -13,39 +13,40 @@ import { parkedBudgetMb } from './parking.ts';
  * parked nor restarted, and those that a process uses beyond its running cell's lease.
  */
 export function holdGpus(state: State, host: Host): void {
-  if (host.heldDevices === 0 && !mayHold(host)) return;
+  if (!mayHold(host)) return;
+  holdDevices(state, host, assignHeldGpus(state, host));
+  for (const { held, isBusy, session } of host.processes) {
+    // Retry this process's waiting cell explicitly. The cell can use the GPUs booked for its
+    // process, but the queue looks only at idle GPUs and would skip it.
+    const active =
+      held === 0 || isBusy ? undefined : state.executions.slots[state.sessions[session]!.active];
+    if (active?.state === 'gpu-wait') markCell(state, active.slot);
+  }
+}
+
+/** Sets `held` in each of the host's processes, and returns the GPUs that the host must hold. */
+export function assignHeldGpus(state: State, host: Host): number {
   const usable = host.freeDevices | host.heldDevices;
   let held = 0;
   let misbooked = 0;
   const stuck = stuckProcesses(host.processes, parkedBudgetMb(state, host));
   for (const proc of host.processes) {
-    proc.held = 0;
-    if (!isOnGpu(proc)) continue;
-    if (!proc.isBusy && !stuck.includes(proc)) continue;
-    proc.held = proc.devices & usable;
+    proc.held = isOnGpu(proc) && (proc.isBusy || stuck.includes(proc)) ? proc.devices & usable : 0;
     held |= proc.held;
-    if (proc.isBusy) continue;
+    if (proc.isBusy || !stuck.includes(proc)) continue;
     for (const gpu of devicesIn(proc.devices & ~usable & ~host.excludedDevices))
       if ((host.sharedMillis[gpu] ?? 0) === 0 && !host.gpus[gpu]?.cells) misbooked++;
-    // Retry this process's waiting cell explicitly. The cell can use the GPUs booked for its
-    // process, but the queue looks only at idle GPUs and would skip it.
-    const active = state.executions.slots[state.sessions[proc.session]!.active];
-    if (active?.state === 'gpu-wait') markCell(state, active.slot);
   }
   // If the scheduler gave a cell a GPU that an immovable process occupies, the host's agent used
   // another GPU instead. Book one more GPU for each such case, to keep the idle count right.
-  if (misbooked > 0) held |= bitsOf(devicesIn(usable & ~held), misbooked);
-  holdDevices(state, host, held);
+  return held | bitsOf(devicesIn(usable & ~held), misbooked);
 }
 
 /**
  * The processes that can be neither parked nor restarted. Those that cannot be restarted get the
  * host's memory for parking before others, but may not all fit.
  */
-export function stuckProcesses(
-  processes: readonly TrackedProcess[],
-  budgetMb: number,
-): TrackedProcess[] {
+function stuckProcesses(processes: readonly TrackedProcess[], budgetMb: number): TrackedProcess[] {
   let pinnedMb = 0;
   for (const proc of processes)
     if (proc.state === 'parked' && !proc.canRestart) pinnedMb += proc.keptMb;
@@ -59,7 +60,8 @@ export function stuckProcesses(
   return stuck;
 }
 
-function mayHold({ processes, freeDevices }: Host): boolean {
+export function mayHold({ processes, freeDevices, heldDevices }: Host): boolean {
+  if (heldDevices !== 0) return true;
   for (let at = 0; at < processes.length; at++) {
     const { state, canRestart, isBusy, devices } = processes[at]!;
     if (state === 'stuck' || !canRestart || (isBusy && (devices & freeDevices) !== 0)) return true;

@@ -48,7 +48,7 @@ export function awaitsRetry(state: State, host: Host, session: Session): boolean
 export function admitsReplica(state: State, host: Host, session: Session): boolean {
   if (!couldHold(state, host, session)) return false;
   if (host.reservedForSession !== -1 && host.reservedForSession !== session.id) return false;
-  if (state.reserves) return canAllocate(state, host, session.need, -1);
+  if (state.reserves) return canAllocate(state, host, session.need, undefined);
   return !exceedsLimit(state, host, session);
 }
 
@@ -60,7 +60,7 @@ export function admitsMigration(
   execution: Execution,
 ): boolean {
   return (
-    canAllocate(state, host, execution.need, execution.id) &&
+    canAllocate(state, host, execution.need, execution) &&
     hasAllowedGpus(state, host, execution, host.freeDevices) &&
     couldHold(state, host, session) &&
     !exceedsLimit(state, host, session)
@@ -75,7 +75,7 @@ export function admitsExecution(
   execution: Execution,
 ): boolean {
   return (
-    canAllocate(state, host, execution.need, execution.id) &&
+    canAllocate(state, host, execution.need, execution) &&
     isOfGpuType(state, host, execution) &&
     !awaitsRetry(state, host, session)
   );
@@ -130,7 +130,7 @@ export function refusalOf(
   if (need.memoryMb > host.idle.memoryMb) return 'idle-memory';
   if (need.vramMb > host.idle.vramMb) return 'idle-vram';
   if (state.config.deviceIds && !devicesServe(host, need.gpuMillis)) return 'idle-devices';
-  if (isReservedAgainst(state, host, need, execution.id)) return 'reserved';
+  if (isReservedAgainst(state, host, need, execution)) return 'reserved';
   if (isAvoided(session, host.id, state.now)) return 'avoided';
   if (isBackedOff(state, host, session) && !holdsReplica(session, host.id)) return 'failing';
   if (asMigration) {

@@ -213,3 +213,12 @@ export function whyNotMoved(state: State, session: Session, replica: number, hos
     ? `there are ${up} hosts for ${session.replicas.length} replicas, one on each: a move needs another`
     : 'every other host is too full or of another type';
 }
+
+/**
+ * Whether a replica of the kernel may begin to migrate: not during another migration, and not if
+ * the kernel's only replica is on a host that misses heartbeats.
+ */
+export function canBeginMove(state: State, session: Session): boolean {
+  if (session.migrations.length > 0) return false;
+  return session.replicaCount > 1 || !state.hosts[session.replicas[0]!.host]!.isSuspect;
+}

@@ -4,6 +4,7 @@ import type { JobFacts } from '../job-facts.ts';
 import type { Reason } from '../reasons.ts';
 import type { MemoryClaim, Repeat } from './gpu.ts';
 import type { Lease } from './host.ts';
+import type { Wait, Nomination } from './plan.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
 import type { Turn } from './share.ts';
 
@@ -130,7 +131,7 @@ export interface Execution extends Lease {
    */
   firstSince: number;
   rate: number;
-  /** hosts whose next free GPUs are reserved for this execution */
+  /** without fair sharing: the hosts whose next free GPUs go to this starving execution */
   readonly reserved: number[];
   /**
    * Set for a gang, a job with more GPUs than any host has: the parts of its latest attempt. `host`
@@ -149,10 +150,11 @@ export interface Execution extends Lease {
   claim: MemoryClaim | undefined;
   /** the sessions on that GPU, as a policy's own `giveWay` sorted them when the cell started */
   givingWay?: readonly number[];
-  /** when a policy's `gpu` last let the cell wait although a GPU had room, while that holds */
-  deferredAt?: number | undefined;
-  /** when a cell that faces a long wait for a host's GPU memory is tried again */
-  nextTry?: { readonly at: number; readonly host: number } | undefined;
+  /** why the planner last let the cell wait; undefined once it has had a plan */
+  wait: Wait | undefined;
+  /** a cell that faces a long wait is not planned again before this time */
+  retryAt: number;
+  nomination: Nomination | undefined;
   /** see `CellSubmitted` */
   repeat: Repeat | undefined;
   sweep: string | undefined;
@@ -220,8 +222,9 @@ function newExecution(slot: number): Execution {
     turn: undefined,
     mayShare: false,
     claim: undefined,
-    nextTry: undefined,
-    deferredAt: undefined,
+    wait: undefined,
+    retryAt: 0,
+    nomination: undefined,
     repeat: undefined,
     sweep: undefined,
     devices: 0,
@@ -283,8 +286,8 @@ export function allocateExecution(table: ExecutionTable): Execution {
   execution.parts = undefined;
   execution.job = undefined;
   execution.turn = undefined;
-  execution.deferredAt = undefined;
-  execution.nextTry = undefined;
+  execution.wait = undefined;
+  execution.retryAt = 0;
   execution.repeat = undefined;
   execution.sweep = undefined;
   return execution;
@@ -321,12 +324,16 @@ export function isLeasedLate({ reason }: Execution): boolean {
 }
 
 /** Whether the cell waits because the policy's `gpu` has said so. */
-export function isDeferred({ deferredAt }: Execution): boolean {
-  return deferredAt !== undefined;
+export function isDeferred({ wait }: Execution): boolean {
+  return wait?.reason === 'policy';
 }
 
 /** Total time, in ms, for which the cell has been paused during its current run. */
 export function stoodStillMs({ turn }: Execution, now: number): number {
   if (turn === undefined) return 0;
   return turn.suspendedMs + (turn.stoppedAt === -1 ? 0 : now - turn.stoppedAt);
+}
+
+export function holdsGpus({ state, need }: Execution): boolean {
+  return state !== 'suspended' && need.gpuMillis > 0;
 }

@@ -17,12 +17,10 @@ export interface GpuMemory {
 export interface Gpu extends GpuMemory {
   /** the number of cells that share it now; while there are any, it counts as one allocated GPU */
   cells: number;
-  /** id of the waiting execution that alone may start on it; -1 for none */
-  reservedFor: number;
 }
 
 export function newGpu(memoryMb: number): Gpu {
-  return { memoryMb, outsideMb: 0, isExclusive: false, cells: 0, reservedFor: -1 };
+  return { memoryMb, outsideMb: 0, isExclusive: false, cells: 0 };
 }
 
 export function isShareable(gpu: GpuMemory | undefined): boolean {

@@ -1,5 +1,5 @@
 import type { Execution, Part } from './execution.ts';
-import { type MemoryClaim, processIn } from './gpu.ts';
+import { type MemoryClaim, processIn, devicesIn } from './gpu.ts';
 import {
   allocateOn,
   countBits,
@@ -11,7 +11,15 @@ import {
   releaseOn,
 } from './host.ts';
 import { markHost } from './marks.ts';
-import { addInto, fitsIn, type ResourceVector, subtractFrom, vector } from './resources.ts';
+import { remainingVictims, rivalsOn } from './nominations.ts';
+import {
+  addInto,
+  fitsIn,
+  type ResourceVector,
+  subtractFrom,
+  vector,
+  copyVector,
+} from './resources.ts';
 import type { Replica, Session } from './session.ts';
 import { fact, type State } from './state.ts';
 
@@ -23,20 +31,20 @@ import { fact, type State } from './state.ts';
 
 /**
  * Whether the host can allocate `need` now. A reserved host serves only the execution that it is
- * reserved for; pass -1 as `executionId` if the allocation is not for an execution.
+ * reserved for; `cell` is undefined if the allocation is not for an execution.
  */
 export function canAllocate(
   state: State,
   host: Host,
   need: Readonly<ResourceVector>,
-  executionId: number,
+  cell: Execution | undefined,
   isOpen = host.state === 'up',
 ): boolean {
   return (
     fitsIn(need, host.idle) &&
     isOpen &&
     !host.isSuspect &&
-    !isReservedAgainst(state, host, need, executionId) &&
+    !isReservedAgainst(state, host, need, cell) &&
     (!state.config.deviceIds || devicesServe(host, need.gpuMillis))
   );
 }
@@ -46,17 +54,31 @@ export function isReservedAgainst(
   state: State,
   host: Host,
   need: Readonly<ResourceVector>,
-  executionId: number,
+  cell: Execution | undefined,
 ): boolean {
   if (host.reservedFor !== -1)
-    return host.reservedFor !== executionId && !passesReservation(state, host, need);
-  if (state.reservedGpus === 0 || !state.sharesGpus || need.gpuMillis === 0) return false;
-  return host.gpus.some(
-    ({ reservedFor }, gpu) =>
-      reservedFor !== -1 &&
-      reservedFor !== executionId &&
-      devicesAreFree(host, need.gpuMillis, 1 << gpu),
-  );
+    return host.reservedFor !== cell?.id && !passesReservation(state, host, need);
+  if (state.nominees.length === 0 || cell === undefined) return false;
+  return rivalsOn(state, host, cell).some((rival) => takesFrom(state, host, need, rival));
+}
+
+/** Whether an allocation could take GPUs, cores or memory that the rival's nomination needs. */
+function takesFrom(
+  state: State,
+  host: Host,
+  need: Readonly<ResourceVector>,
+  rival: Execution,
+): boolean {
+  const { gpus, isDue, plan } = rival.nomination!;
+  const isFree = (gpu: number): boolean => devicesAreFree(host, need.gpuMillis, 1 << gpu);
+  if (need.gpuMillis > 0 && devicesIn(gpus).some(isFree)) return true;
+  if (!isDue || plan.claim !== undefined) return false;
+  const left = copyVector(host.idle);
+  for (const victim of remainingVictims(state, rival.nomination!))
+    if (victim.claim === undefined) addInto(left, victim.need);
+  subtractFrom(left, need);
+  left.gpuMillis = rival.need.gpuMillis;
+  return !fitsIn(rival.need, left);
 }
 
 /**
@@ -102,7 +124,7 @@ function allocatePart(state: State, execution: Execution, part: Part, wanted: nu
 }
 
 /** A shared GPU is allocated once, however many cells use it. They book no cores or host memory. */
-const SHARED_GPU: Readonly<ResourceVector> = vector(0, 0, 1000, 0);
+export const SHARED_GPU: Readonly<ResourceVector> = vector(0, 0, 1000, 0);
 
 /** Lets the execution share a GPU that no cell has to itself. */
 export function allocateShared(

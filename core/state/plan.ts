@@ -38,6 +38,20 @@ export type Wait =
       readonly until: number;
     };
 
+/** A waiting cell's reservation of GPUs under fair sharing: its plan, once the victims have left. */
+export interface Nomination {
+  readonly plan: Plan;
+  /** the tickets of the running cells that are in the way */
+  readonly victims: readonly number[];
+  /** bit set of the reserved GPUs: the plan's and the victims' */
+  readonly gpus: number;
+  /**
+   * true once the victims are being suspended: the GPUs are then closed to every other cell. Until
+   * then they are closed only to cells further back in the queue, and the plan may change.
+   */
+  readonly isDue: boolean;
+}
+
 export const WAIT = {
   noGpus: { kind: 'wait', reason: 'no-gpus' },
   noMemory: { kind: 'wait', reason: 'no-memory' },

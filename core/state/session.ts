@@ -235,3 +235,9 @@ export function isUsable(session: Session): boolean {
   const { length } = session.replicas;
   return readyReplicas(session) > 0 && votingReplicas(session) * 2 > length;
 }
+
+/** Whether the replica could run a cell. `yielded` is a bit set of those that have declined it. */
+export function isAvailable(session: Session, index: number, yielded = 0): boolean {
+  const isReady = session.replicas[index]!.state === 'ready';
+  return isReady && !isBeingMoved(session, index) && (yielded & (1 << index)) === 0;
+}

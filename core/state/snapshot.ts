@@ -13,9 +13,9 @@ import type { Totals } from './totals.ts';
 /**
  * Version of the snapshot format; newer snapshots are refused. Version 3 added the processes that
  * keep GPU memory. Version 4 gave each process a state, and each GPU its memory. Version 5 added
- * the hosts' own descriptions.
+ * the hosts' own descriptions. Version 6 replaced the reservations of fair sharing by nominations.
  */
-export const SNAPSHOT_VERSION = 5;
+export const SNAPSHOT_VERSION = 6;
 const OLDEST_VERSION = 2;
 
 /** The scheduler's whole state as plain JSON data, from which a scheduler can be restored. */
@@ -106,6 +106,7 @@ export function restoreState(state: State, source: Snapshot): void {
   const copy = JSON.parse(JSON.stringify(source)) as Snapshot;
   if (copy.version === 2) upgradeFrom2(copy);
   if (copy.version <= 3) upgradeFrom3(copy);
+  if (copy.version <= 5) upgradeFrom5(copy);
   state.now = copy.now;
   Object.assign(state, copy.live);
   state.hosts.push(...copy.hosts);
@@ -140,14 +141,15 @@ export function restoreState(state: State, source: Snapshot): void {
   for (const host of state.hosts) {
     if (host.state !== 'gone') state.index.expect(host);
     if (host.state === 'up') state.index.add(host);
-    state.reservedGpus += host.gpus.filter(({ reservedFor }) => reservedFor !== -1).length;
   }
   for (const execution of state.executions.slots) {
     if (execution.waitingSince !== -1) state.queue.add(execution);
     if (isUnderWay(execution)) state.runs?.add(execution);
     const session = state.sessions[execution.session];
     if (session?.active === execution.slot) state.contenders?.add(session, execution);
+    if (execution.nomination !== undefined) state.nominees.push(execution);
   }
+  state.nominees.sort((a, b) => a.id - b.id);
 }
 
 /**
@@ -187,4 +189,18 @@ function processOfKeeper({
   if (!isKnown) return { ...rest, state: hasEnded ? 'ended' : 'unbound' };
   if (isParked) return { ...rest, state: 'parked' };
   return { ...rest, state: isStuck ? 'stuck' : 'resident' };
+}
+
+/** Drops the reservations of fair sharing, which held no plan. Waiting cells preempt again. */
+function upgradeFrom5(snapshot: Snapshot): void {
+  const { hosts, executions, turns } = snapshot;
+  for (const gpu of hosts.flatMap(({ gpus }) => gpus)) Reflect.deleteProperty(gpu, 'reservedFor');
+  for (const execution of executions.slots) {
+    execution.retryAt = 0;
+    for (const field of ['deferredAt', 'nextTry']) Reflect.deleteProperty(execution, field);
+  }
+  if (turns === undefined) return;
+  for (const host of hosts) host.reservedFor = -1;
+  for (const { reserved } of executions.slots) reserved.length = 0;
+  Object.assign(snapshot, { reservations: 0 });
 }

@@ -152,8 +152,8 @@ export interface State extends Rules<State> {
   readonly crowds: Map<Host, Crowd | undefined>;
   /** number of hosts that are reserved for waiting executions */
   reservations: number;
-  /** number of shared GPUs that are reserved for waiting executions */
-  reservedGpus: number;
+  /** the waiting cells that have a `nomination`, by id */
+  readonly nominees: Execution[];
 }
 
 /** Settings that the simulator or gateway gives the scheduler, besides the user's configuration. */
@@ -252,7 +252,7 @@ export function newState(
     contenders: isFairShare ? new Contenders(shares) : undefined,
     crowds: new Map(),
     reservations: 0,
-    reservedGpus: 0,
+    nominees: [],
   };
 }
 

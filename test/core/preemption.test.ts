@@ -1,4 +1,3 @@
-import { throws } from 'node:assert';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
@@ -47,7 +46,7 @@ function delaysS(notebooks: Notebook[], whole: number[], options: PartialConfig 
 test('a short cell gets the GPU that was freed for it, although its rank has fallen', () => {
   const day = [notebook('ann', 100, 3000), notebook('ann', 110, 3000), notebook('ann', 900, 5)];
   assert.ok(delaysS(day, [0, 1])[2]! < 10);
-  throws(() => delaysS(day, [0, 1], { schedulerRevision: 3 }), /freed for session 2/);
+  assert.ok(delaysS(day, [0, 1], { schedulerRevision: 3 })[2]! < 10);
 });
 
 for (const [kind, whole] of [

@@ -11,6 +11,7 @@ import { sharesGpu } from '../../../core/gpus/choice.ts';
 import type { Execution } from '../../../core/state/execution.ts';
 import { hasCuda, isShareable } from '../../../core/state/gpu.ts';
 import { canShare } from '../../../core/state/host.ts';
+import { reservedAgainst } from '../../../core/state/nominations.ts';
 import type { State } from '../../../core/state/state.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
 import type { Hosts } from '../hosts/hosts.ts';
@@ -49,7 +50,7 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
   const needs = isNewcomer(best, claim)
     ? 'It needs GPU memory to start CUDA'
     : `It needs ${gbText(needMb)} of GPU memory`;
-  return `${needs}, and ${gbText(freeMb(best))} of ${gbText(sizeMb(best))} are free.${originOf(state, best, cell)}${holderOf(best, cell)}`;
+  return `${needs}, and ${gbText(freeMb(best))} of ${gbText(sizeMb(best))} are free.${originOf(state, best, cell)}${holderOf(state, best, cell)}`;
 }
 
 /** Explains a need that is larger than the memory which the notebook holds now. */
@@ -65,9 +66,9 @@ function originOf(state: State, { proc }: Candidate, cell: Execution): string {
 }
 
 /** Names what is in the way if that is not a running cell, which other sentences explain. */
-function holderOf({ host, gpu, proc }: Candidate, cell: Execution): string {
-  const { cells, reservedFor } = host.gpus[gpu]!;
-  if (reservedFor !== -1 && reservedFor !== cell.id)
+function holderOf(state: State, { host, gpu, proc }: Candidate, cell: Execution): string {
+  const { cells } = host.gpus[gpu]!;
+  if ((reservedAgainst(state, host, cell) & (1 << gpu)) !== 0)
     return ' An earlier cell gets that memory first.';
   const others = host.processes.filter((each) => each !== proc && occupies(each, gpu));
   const canGiveWay = cells === 0 && others.some(({ state }) => state === 'resident');

@@ -235,7 +235,7 @@ export class WaitNotices {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
     if (execution?.state !== 'gpu-wait') return [];
-    if (execution.deferredAt !== undefined)
+    if (execution.wait?.reason === 'policy')
       return [`The site's policy "${state.policy.name}" lets it wait, although a GPU has room.`];
     // Give no estimate to a job that waits for its user's other jobs: the forecast models only
     // turns on GPUs.

@@ -1,6 +1,7 @@
 import { failsToStart } from '../../../core/hosts/failing.ts';
 import { devicesIn } from '../../../core/state/gpu.ts';
 import type { Host } from '../../../core/state/host.ts';
+import type { State } from '../../../core/state/state.ts';
 import type { HostState, HostStatus } from '../../api/admin-types.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveHost } from './hosts.ts';
@@ -35,7 +36,7 @@ export function hostStatus(
     ...(parking && { parking }),
     ...(whyNoRoom && controlPlane.loop.core.state.sharesGpus && { whyNoRoom }),
     gpusCommitted: allocated === undefined ? 0 : allocated.allocated.gpuMillis / 1000,
-    ...(allocated === undefined ? {} : gpusOf(allocated)),
+    ...(allocated === undefined ? {} : gpusOf(controlPlane.loop.core.state, allocated)),
     ...(allocated &&
       host.gpuReport && { gpuUse: host.gpuReport.gpus.map((_, at) => useOf(allocated, at)) }),
     ...(controlPlane.drains.has(id) ? { isDrained: true } : {}),
@@ -90,14 +91,13 @@ function stayingNote({ loop, table }: ControlPlane, { id, number }: LiveHost): s
 }
 
 /** The status fields about running, excluded and reserved GPUs. */
-function gpusOf({ boundGpuMillis, excludedDevices, reservedFor, gpus }: Host): Partial<HostStatus> {
+function gpusOf({ nominees }: State, { id, boundGpuMillis, excludedDevices, reservedFor }: Host): Partial<HostStatus> {
   const excluded = devicesIn(excludedDevices);
+  const isReserved = reservedFor !== -1 || nominees.some((each) => each.nomination!.plan.host === id);
   return {
     gpusRunning: boundGpuMillis / 1000,
     ...(excluded.length === 0 ? {} : { excludedGpus: excluded }),
-    ...(reservedFor === -1 && gpus.every((gpu) => gpu.reservedFor === -1)
-      ? {}
-      : { isReserved: true }),
+    ...(isReserved && { isReserved }),
   };
 }
 

@@ -1,0 +1,237 @@
+import type { Candidate } from './candidates.ts';
+import { leaveAt } from './offers.ts';
+import { planAt } from './plan.ts';
+import { overflowAt } from './thrashing.ts';
+import { boundGpus, isOpen, awaitsLastExecutor } from './whole-gpus.ts';
+import { priorityOf, standingOf } from '../fair-share/ranks.ts';
+import { verdictFor, givesWayAtOnce, type Consent, servedMs } from '../fair-share/time-slices.ts';
+import { awaitedGpus } from '../gpus/choice.ts';
+import { roomToSuspendMb } from '../gpus/parking.ts';
+import { minBy } from '../min-by.ts';
+import { holdsGpus, type Execution } from '../state/execution.ts';
+import { processIn } from '../state/gpu.ts';
+import { countBits, devicesOf, type Host } from '../state/host.ts';
+import { reservedAgainst } from '../state/nominations.ts';
+import type { Plan } from '../state/plan.ts';
+import { URGENCY } from '../state/share.ts';
+import type { State } from '../state/state.ts';
+
+/** Finds the fewest running cells whose suspension gives a waiting cell a plan. Changes nothing. */
+
+export interface Preemption {
+  readonly plan: Plan;
+  readonly victims: readonly Execution[];
+  /** bit set of the GPUs to reserve until the plan is committed */
+  readonly gpus: number;
+  /** true if all victims may be suspended now */
+  readonly isDue: boolean;
+}
+
+/** Index of the victims' estimated loss of time in the list that `costOf` returns. */
+const HARM = 2;
+
+/** The cheapest preemption in any of the places. `consent` is the weakest verdict that is of use. */
+export function findPreemption(
+  state: State,
+  cell: Execution,
+  places: readonly Candidate[],
+  consent: Consent,
+): Preemption | undefined {
+  let best: { found: Preemption; cost: number[] } | undefined;
+  for (const place of worthTrying(state, cell, places)) {
+    const isDue = best?.found.isDue;
+    if (isDue && minHarmAt(state, cell, place) > best!.cost[HARM]!) continue;
+    const found = preemptionAt(state, cell, place, isDue ? 'now' : consent);
+    if (found === undefined) continue;
+    const cost = costOf(state, cell, place, found);
+    best = minBy(best ? [best, { found, cost }] : [{ found, cost }], (each) => each.cost);
+  }
+  return best?.found;
+}
+
+/** Leaves out the places that are reserved, and those to which the cell would not move yet. */
+function worthTrying(state: State, cell: Execution, places: readonly Candidate[]): Candidate[] {
+  const open = places.filter(({ host }) => isOpen(host));
+  if (places[0]?.gpu !== -1) {
+    const mayMove =
+      !places.some(({ isMove }) => isMove) || leaveAt(state, cell, places) <= state.now;
+    return open.filter(
+      (place) =>
+        (mayMove || !place.isMove) &&
+        (overflowAt(state, cell, place) ?? 0) <= state.now &&
+        (reservedAgainst(state, place.host, cell) & (1 << place.gpu)) === 0,
+    );
+  }
+  const { lastReplica } = state.sessions[cell.session]!;
+  const staysHome = cell.state !== 'suspended' && awaitsLastExecutor(state, cell);
+  // Two cells that gather whole GPUs on one host could deadlock.
+  return open.filter(
+    ({ host, replica, isMove }) =>
+      (!staysHome || (replica === lastReplica && !isMove)) &&
+      reservedAgainst(state, host, cell) === 0,
+  );
+}
+
+function preemptionAt(
+  state: State,
+  cell: Execution,
+  place: Candidate,
+  consent: Consent,
+): Preemption | undefined {
+  const needed = place.gpu === -1 ? boundGpus(state, cell, place) : 1 << place.gpu;
+  const isOnNeeded = (each: Execution): number => Number((devicesOf(each) & needed) !== 0);
+  const willing: Execution[] = [];
+  const due: Execution[] = [];
+  for (const each of state.runs!.on(place.host.id)) {
+    if (!holdsGpus(each) || (place.gpu !== -1 && !isOnNeeded(each))) continue;
+    const verdict = verdictFor(state, each, cell, consent);
+    if (verdict !== 'never') willing.push(each);
+    if (verdict === 'now') due.push(each);
+  }
+  const order = (a: Execution, b: Execution): number =>
+    isOnNeeded(b) - isOnNeeded(a) || bySacrifice(state, a, b);
+  const now = fewestVictims(state, cell, place, due.sort(order));
+  const isDue = now !== undefined && fitIntoHostMemory(state, cell, place.host, now.victims);
+  // A starving cell also waits for cells that cannot be suspended, until they end.
+  const mayAwait =
+    now === undefined ? willing.length > due.length : cell.turn!.urgency === URGENCY.starved;
+  const found = isDue
+    ? now
+    : mayAwait && consent === 'later' && fewestVictims(state, cell, place, willing.sort(order));
+  if (!found || found.victims.length === 0) return undefined;
+  const { plan, victims } = found;
+  // A reservation keeps freed GPUs idle until a cell has enough of them. A cell that needs one
+  // particular GPU, which one other cell has to itself, gains nothing from that.
+  const isOneForOne = countBits(needed) === 1 && victims.length === 1 && victims[0]!.devices !== 0;
+  if (!isDue && isOneForOne && place.gpu === -1) return undefined;
+  const planned = (plan.devices || place.host.freeDevices) | needed;
+  return {
+    plan,
+    victims,
+    isDue,
+    gpus: victims.reduce((bits, each) => bits | devicesOf(each), planned),
+  };
+}
+
+/** Takes `cells` in order until the waiting cell has a plan, then spares those that it can. */
+function fewestVictims(
+  state: State,
+  cell: Execution,
+  place: Candidate,
+  cells: readonly Execution[],
+): Pick<Preemption, 'plan' | 'victims'> | undefined {
+  const lacking = lackingGpuMillis(cell, place);
+  const planWithout = (victims: readonly Execution[]): Plan | undefined => {
+    const freed = victims.reduce((sum, each) => sum + freedGpuMillis(each), 0);
+    return freed < lacking ? undefined : planAt(state, cell, place, victims);
+  };
+  let victims: Execution[] = [];
+  let plan: Plan | undefined;
+  for (const each of cells) {
+    victims.push(each);
+    plan = planWithout(victims);
+    if (plan !== undefined) break;
+  }
+  if (plan === undefined) return undefined;
+  for (const spared of victims.toReversed()) {
+    const others = victims.filter((each) => each !== spared);
+    const smaller = planWithout(others);
+    if (smaller === undefined) continue;
+    victims = others;
+    plan = smaller;
+  }
+  return { plan, victims };
+}
+
+/** A lower bound on the GPUs that victims must free. It saves most trials on a large cluster. */
+function lackingGpuMillis({ need }: Execution, { host, gpu }: Candidate): number {
+  return gpu === -1 ? need.gpuMillis - host.idle.gpuMillis - 1000 * countBits(host.heldDevices) : 0;
+}
+
+function freedGpuMillis({ claim, need }: Execution): number {
+  return claim === undefined ? need.gpuMillis : 1000;
+}
+
+/**
+ * Whether the host can park all victims, and the cells that it is suspending already. It would
+ * refuse the last one, after the others had been suspended for nothing.
+ */
+function fitIntoHostMemory(
+  state: State,
+  cell: Execution,
+  host: Host,
+  victims: readonly Execution[],
+): boolean {
+  const leaving = state
+    .runs!.on(host.id)
+    .filter((each) => each.state === 'suspending' || victims.includes(each));
+  if (leaving.length < 2 || victims.every((each) => each.state === 'suspending')) return true;
+  const sizeMb = ({ container }: Execution): number => processIn(host, container)?.keptMb ?? 0;
+  const returningMb = cell.state === 'suspended' ? sizeMb(cell) : 0;
+  return (
+    leaving.reduce((sum, each) => sum + sizeMb(each), 0) <=
+    roomToSuspendMb(state, host) + returningMb
+  );
+}
+
+/** The order in which running cells are suspended: those of the heaviest users first. */
+function bySacrifice(state: State, a: Execution, b: Execution): number {
+  return (
+    Number(b.state === 'suspending') - Number(a.state === 'suspending') ||
+    Number(givesWayAtOnce(b)) - Number(givesWayAtOnce(a)) ||
+    priorityOf(state, a) - priorityOf(state, b) ||
+    standingOf(state, b) - standingOf(state, a) ||
+    a.id - b.id
+  );
+}
+
+/** The cost of a preemption, as a list that is compared lexicographically. Lower is better. */
+function costOf(
+  state: State,
+  cell: Execution,
+  place: Candidate,
+  { victims, isDue }: Preemption,
+): number[] {
+  const harmed = victims.filter((each) => harmOf(state, each) > 0);
+  const harm = harmed.reduce((sum, each) => sum + harmOf(state, each), 0);
+  const effort = effortAt(state, cell, place);
+  const isAwaited =
+    (awaitedGpus(state, place.host) & (place.gpu === -1 ? -1 : 1 << place.gpu)) !== 0;
+  return [
+    Number(!isDue),
+    Number(harmed.length > 0),
+    harm * (1 + effort / 2) * (isAwaited ? 2 : 1),
+    effort,
+    harmed.reduce((sum, { need }) => sum + need.gpuMillis, 0),
+    Number(isAwaited),
+    -Math.min(Number.MAX_VALUE, ...harmed.map((each) => standingOf(state, each))),
+  ];
+}
+
+/** 0 if the cell's process is ready there, 1 if it must load its state, 2 if it must migrate. */
+function effortAt({ sessions }: State, cell: Execution, { replica, isMove }: Candidate): number {
+  if (cell.state === 'suspended') return 0;
+  if (replica === -1) return 2;
+  return Number(isMove || replica !== sessions[cell.session]!.lastReplica);
+}
+
+/**
+ * Scores the time that a running cell would lose by being suspended: about log2 of the minutes that
+ * it has run. The cell would alternate with the waiting cell until either ends, and the longer a
+ * cell has run, the longer it is likely to go on.
+ */
+function harmOf(state: State, victim: Execution): number {
+  if (givesWayAtOnce(victim) || victim.state === 'suspending') return 0;
+  return 31 - Math.clz32(2 + servedMs(state, victim) / 60_000);
+}
+
+/** A cheap lower bound on the harm in this place, so that most hosts need no trial. */
+function minHarmAt(state: State, cell: Execution, place: Candidate): number {
+  const lacking = lackingGpuMillis(cell, place);
+  if (lacking <= 0) return 0;
+  let min = Number.POSITIVE_INFINITY;
+  for (const each of state.runs!.on(place.host.id))
+    if (holdsGpus(each))
+      min = Math.min(min, harmOf(state, each) * Math.max(1, lacking / freedGpuMillis(each)));
+  return min * (1 + effortAt(state, cell, place) / 2);
+}

@@ -1,0 +1,42 @@
+import { holdsGpus, type Execution } from './execution.ts';
+import type { Host } from './host.ts';
+import { markHost } from './marks.ts';
+import type { Nomination } from './plan.ts';
+import type { State } from './state.ts';
+
+/** Keeps the GPUs that waiting cells have reserved under fair sharing. */
+
+/** Sets the waiting cell's nomination, or withdraws it. Other cells may then use the freed GPUs. */
+export function setNomination(state: State, cell: Execution, next: Nomination | undefined): void {
+  const { nominees } = state;
+  const previous = cell.nomination;
+  cell.nomination = next;
+  if (previous === undefined) {
+    if (next !== undefined) nominees.push(cell);
+    nominees.sort((a, b) => a.id - b.id);
+    return;
+  }
+  if (next === undefined) nominees.splice(nominees.indexOf(cell), 1);
+  const { host } = previous.plan;
+  const kept = next?.plan.host === host ? next.gpus : 0;
+  if ((previous.gpus & ~kept) !== 0) markHost(state, host);
+}
+
+/** The other waiting cells whose nominations on this host `cell` must respect. */
+export function rivalsOn({ nominees, queue }: State, host: Host, cell: Execution): Execution[] {
+  return nominees.filter((other) => {
+    const { plan, isDue } = other.nomination!;
+    return plan.host === host.id && other !== cell && (isDue || queue.compare(other, cell) < 0);
+  });
+}
+
+/** The host's GPUs that are reserved for other cells than `cell`, as a bit set. */
+export function reservedAgainst(state: State, host: Host, cell: Execution): number {
+  if (state.nominees.length === 0) return 0;
+  return rivalsOn(state, host, cell).reduce((gpus, { nomination }) => gpus | nomination!.gpus, 0);
+}
+
+/** The nomination's victims that still have their GPUs. */
+export function remainingVictims({ runs }: State, { plan, victims }: Nomination): Execution[] {
+  return runs!.on(plan.host).filter((each) => holdsGpus(each) && victims.includes(each.ticket));
+}
