@@ -167,7 +167,8 @@ const HANDLERS: Handlers = {
     else if (timer === 'pin') markActive(state, state.sessions[key]!);
     else if (timer === 'retry') retryStart(state, key);
     else if (timer === 'turns') turnTimerFired(state);
-    else if (timer === 'resume' || timer === 'sharing') markHost(state, key);
+    else if (timer === 'resume') markHost(state, key);
+    else if (timer === 'sharing') markHost(state, key, 0);
     else if (timer === 'host-retry') retryHost(state, state.hosts[key]!);
     else runPolicyTimer(state);
   },

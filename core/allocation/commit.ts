@@ -1,5 +1,5 @@
 import { type Handover, planHandover, type Step } from './handover.ts';
-import { gpuHostOf, parkInRun } from './host-view.ts';
+import { gpuHostOf, displaced } from './host-view.ts';
 import { chooseGpus, gpusHeldFor } from './whole-gpus.ts';
 import type { GpuPlan } from '../effects.ts';
 import { occupies } from '../gpus/booking.ts';
@@ -76,7 +76,7 @@ export function takeGpus(state: State, host: Host, execution: Execution): GpuPla
   // pass. Parking has used host memory, so another process may no longer be parkable.
   if (hasMore || plan.steps.some(({ of }) => of !== execution.session)) {
     holdGpus(state, host);
-    markHost(state, host.id);
+    markHost(state, host.id, execution.claim === undefined ? -1 : devicesOf(execution));
   }
   return plan;
 }
@@ -170,6 +170,10 @@ export function parkSuspended(state: State, host: Host, execution: Execution, us
   const { devices } = execution.turn!;
   if ((proc.devices & devices) !== devices) setGpus(proc, devicesIn(devices));
   noteProcess(state, host, proc.container, { usedMb, canPark: true, canRestart: false });
-  state.totals.restarts += parkInRun(state, host, proc);
+  for (const each of displaced(state, host, proc) ?? []) {
+    endProcess(each, 'ended');
+    state.totals.restarts++;
+  }
+  proc.state = 'parked';
   state.totals.parkings++;
 }

@@ -5,8 +5,8 @@ import { endProcess, processWith } from '../gpus/processes.ts';
 import { assignHeldGpus, mayHold } from '../gpus/stuck.ts';
 import { orderOf } from '../gpus/views.ts';
 import type { Execution } from '../state/execution.ts';
-import { type TrackedProcess, processIn, newGpu, hasCuda } from '../state/gpu.ts';
-import { type Host, releaseOn, countBits, newHost } from '../state/host.ts';
+import { type TrackedProcess, processIn, hasCuda } from '../state/gpu.ts';
+import { type Host, releaseOn, countBits } from '../state/host.ts';
 import { SHARED_GPU } from '../state/ledger.ts';
 import { copyVector } from '../state/resources.ts';
 import type { State } from '../state/state.ts';
@@ -40,43 +40,53 @@ export function displaced(
   return displacedBy(proc, parked, parkedBudgetMb(state, host), ({ isBusy }) => !isBusy);
 }
 
-/** A copy of the host as it would be once the running cells `victims` are suspended. */
+/**
+ * A copy of the host as it would be once the running cells `victims` are suspended. It shares the
+ * records of the processes that this does not change.
+ */
 export function hostWithout(state: State, host: Host, victims: readonly Execution[]): Host {
-  const trial: Host = Object.assign(
-    newHost(host.id, host.type, state.hostTypes[host.type]!, 0),
-    host,
-    {
-      idle: copyVector(host.idle),
-      allocated: copyVector(host.allocated),
-      sharedMillis: [...host.sharedMillis],
-      gpus: host.gpus.map((gpu) => Object.assign(newGpu(0), gpu)),
-      processes: host.processes.map((each) => processWith(each, {})),
-    },
-  );
-  for (const victim of victims) {
-    const { need, devices, sharedDevice, claim } = victim;
+  const trial = copyHost(host);
+  const copyOf = (proc: TrackedProcess): TrackedProcess =>
+    (trial.processes[trial.processes.indexOf(proc)] = copyProcess(proc));
+  for (const { need, devices, sharedDevice, claim, container } of victims) {
     if (claim === undefined) releaseOn(trial, need, { devices, sharedDevice }, true);
     else if (--trial.gpus[sharedDevice]!.cells === 0)
       releaseOn(trial, SHARED_GPU, { devices: 1 << sharedDevice, sharedDevice: -1 }, true);
-    const proc = processIn(trial, victim.container);
-    if (proc === undefined) continue;
-    proc.claim = undefined;
-    if (hasCuda(proc)) parkInRun(state, trial, proc);
+    const known = processIn(trial, container);
+    if (known === undefined) continue;
+    const proc = Object.assign(copyOf(known), {
+      claim: undefined,
+      canPark: true,
+      canRestart: false,
+    });
+    if (!hasCuda(proc)) continue;
+    for (const each of displaced(state, trial, proc) ?? []) endProcess(copyOf(each), 'ended');
+    proc.state = 'parked';
   }
-  if (!mayHold(trial)) return trial;
+  return trial;
+}
+
+/** As `holdGpus`, for a copy from `hostWithout`: its parked victims may leave others no way out. */
+export function holdGpusOfCopy(state: State, trial: Host): void {
+  if (!mayHold(trial)) return;
+  trial.processes.splice(0, Infinity, ...trial.processes.map(copyProcess));
   const held = assignHeldGpus(state, trial);
   trial.idle.gpuMillis -= 1000 * (countBits(held) - countBits(trial.heldDevices));
   trial.freeDevices = (trial.freeDevices | trial.heldDevices) & ~held & ~trial.excludedDevices;
   trial.heldDevices = held;
-  return trial;
 }
 
-/** Records that a process is parked during its cell. Returns how many idle ones end to make room. */
-export function parkInRun(state: State, host: Host, proc: TrackedProcess): number {
-  proc.canPark = true;
-  proc.canRestart = false;
-  const ended = displaced(state, host, proc) ?? [];
-  for (const each of ended) endProcess(each, 'ended');
-  proc.state = 'parked';
-  return ended.length;
+function copyHost(host: Host): Host {
+  return {
+    ...host,
+    idle: copyVector(host.idle),
+    allocated: copyVector(host.allocated),
+    sharedMillis: [...host.sharedMillis],
+    gpus: host.gpus.map((gpu) => ({ ...gpu })),
+    processes: [...host.processes],
+  };
+}
+
+function copyProcess(proc: TrackedProcess): TrackedProcess {
+  return processWith(proc, {});
 }

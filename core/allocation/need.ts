@@ -107,7 +107,7 @@ function runningMb({ processes }: Host, gpu: number): number {
 function rebook(state: State, cell: Execution, proc: TrackedProcess): number {
   const claim = cell.claim!;
   const booking = bookingOf(claim, state.now - proc.claimedAt!, proc.keptMb);
-  if (booking.needMb < proc.claim!.needMb) markHost(state, cell.ranOn);
+  if (booking.needMb < proc.claim!.needMb) markHost(state, cell.ranOn, proc.devices);
   proc.claim = booking;
   const expires = claim.forMs !== undefined && booking.needMb > withMarginMb(proc.keptMb);
   return expires ? proc.claimedAt! + claim.forMs : -1;

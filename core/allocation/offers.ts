@@ -4,11 +4,12 @@ import { type Handover, planHandover, type Step } from './handover.ts';
 import { gpuHostOf } from './host-view.ts';
 import { sweepReadyAt } from './sweeps.ts';
 import { evictionAt, waitingSince, overflowAt } from './thrashing.ts';
-import { contextMbOf } from '../gpus/booking.ts';
+import { contextMbOf, occupies, occupiedMb } from '../gpus/booking.ts';
 import { isOffGpu } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
+import type { Host } from '../state/host.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
@@ -73,6 +74,7 @@ export function offerAt(state: State, cell: Execution, candidate: Candidate): Of
   const admittedAt = overflowAt(state, cell, candidate);
   if (admittedAt !== undefined && admittedAt > state.now) return laterOffer(candidate, admittedAt);
   const claim = claimOf(state, cell, candidate);
+  if (isFullOfCells(host, gpu, claim)) return undefined;
   const handover = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
   if (handover.blockers.length > 0) return undefined;
   const { steps } = handover;
@@ -116,4 +118,27 @@ export function laterOffer(candidate: Candidate, readyAt: number): Offer {
 /** Whether nothing is known of a cell's memory, except that it needs a CUDA context. */
 export function isNewcomer({ host, gpu }: Candidate, claim: MemoryClaim | undefined): boolean {
   return claim !== undefined && claim.needMb <= contextMbOf(host.gpus[gpu]!);
+}
+
+/** The candidates without those to which the cell would not move yet, or is not admitted yet. */
+export function reachable(
+  state: State,
+  cell: Execution,
+  candidates: readonly Candidate[],
+): Candidate[] {
+  const homes = candidates.filter(({ isMove }) => !isMove);
+  const mayMove = homes.length === candidates.length || leaveAt(state, cell, homes) <= state.now;
+  const isAdmitted = (each: Candidate): boolean =>
+    (overflowAt(state, cell, each) ?? 0) <= state.now;
+  return (mayMove ? candidates : homes).filter(isAdmitted);
+}
+
+/** Whether running cells alone leave too little, so that planning a handover would be wasted. */
+function isFullOfCells({ gpus, processes }: Host, gpu: number, { needMb }: MemoryClaim): boolean {
+  let bookedMb = 0;
+  for (const each of processes)
+    if (each.claim !== undefined && occupies(each, gpu)) bookedMb += occupiedMb(each);
+  return (
+    bookedMb > 0 && needMb > 0 && bookedMb + needMb > gpus[gpu]!.memoryMb - gpus[gpu]!.outsideMb
+  );
 }

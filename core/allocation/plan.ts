@@ -1,7 +1,13 @@
 import { candidatesOfCell, type Candidate } from './candidates.ts';
-import { hostWithout } from './host-view.ts';
+import { hostWithout, holdGpusOfCopy } from './host-view.ts';
 import { planSharedGpu, planSharedGpuAt, sharedGpuFits } from './shared-gpus.ts';
-import { planWholeGpus, planWholeGpusAt, wholeCandidates, wholeGpusFit, isOpen } from './whole-gpus.ts';
+import {
+  planWholeGpus,
+  planWholeGpusAt,
+  wholeCandidates,
+  wholeGpusFit,
+  isOpen,
+} from './whole-gpus.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import type { Execution } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
@@ -35,6 +41,7 @@ export function planAt(
   without: readonly Execution[],
 ): Plan | undefined {
   const host = hostWithout(state, candidate.host, without);
+  if (candidate.gpu === -1) holdGpusOfCopy(state, host);
   const trial = {
     ...candidate,
     host,

@@ -1,7 +1,6 @@
 import type { Candidate } from './candidates.ts';
-import { leaveAt } from './offers.ts';
+import { reachable } from './offers.ts';
 import { planAt } from './plan.ts';
-import { overflowAt } from './thrashing.ts';
 import { boundGpus, isOpen, awaitsLastExecutor } from './whole-gpus.ts';
 import { priorityOf, standingOf } from '../fair-share/ranks.ts';
 import { verdictFor, givesWayAtOnce, type Consent, servedMs } from '../fair-share/time-slices.ts';
@@ -51,22 +50,18 @@ export function findPreemption(
 
 /** Leaves out the places that are reserved, and those to which the cell would not move yet. */
 function worthTrying(state: State, cell: Execution, places: readonly Candidate[]): Candidate[] {
-  const open = places.filter(({ host }) => isOpen(host));
   if (places[0]?.gpu !== -1) {
-    const mayMove =
-      !places.some(({ isMove }) => isMove) || leaveAt(state, cell, places) <= state.now;
-    return open.filter(
+    return reachable(state, cell, places).filter(
       (place) =>
-        (mayMove || !place.isMove) &&
-        (overflowAt(state, cell, place) ?? 0) <= state.now &&
-        (reservedAgainst(state, place.host, cell) & (1 << place.gpu)) === 0,
+        isOpen(place.host) && (reservedAgainst(state, place.host, cell) & (1 << place.gpu)) === 0,
     );
   }
   const { lastReplica } = state.sessions[cell.session]!;
   const staysHome = cell.state !== 'suspended' && awaitsLastExecutor(state, cell);
   // Two cells that gather whole GPUs on one host could deadlock.
-  return open.filter(
+  return places.filter(
     ({ host, replica, isMove }) =>
+      isOpen(host) &&
       (!staysHome || (replica === lastReplica && !isMove)) &&
       reservedAgainst(state, host, cell) === 0,
   );

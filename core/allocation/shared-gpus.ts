@@ -1,7 +1,7 @@
 import { type Candidate, candidatesOfCell, longCellsOn } from './candidates.ts';
 import { planHandover } from './handover.ts';
 import { gpuHostOf } from './host-view.ts';
-import { isWorthLeaving, leaveAt, type Offer, offerAt } from './offers.ts';
+import { isWorthLeaving, leaveAt, type Offer, offerAt, reachable } from './offers.ts';
 import { plainOffer } from './plain.ts';
 import { chosenOffer, hasBuiltInChoice } from './policy-choice.ts';
 import type { Execution } from '../state/execution.ts';
@@ -20,11 +20,11 @@ export function planSharedGpu(
   const choose = state.config.gpuSharing === 'plain' ? plainOffer : chosenOffer;
   const offer = choose(state, cell, candidates);
   if (offer === 'wait') return WAIT.policy;
-  if (offer === undefined) return WAIT.noMemory;
-  const { candidate, readyAt: until } = offer;
-  if (until > state.now)
-    return { kind: 'wait', reason: 'too-soon', host: candidate.host.id, until };
-  return planOf(offer);
+  if (offer !== undefined && offer.readyAt <= state.now) return planOf(offer);
+  const timer = offer && { host: offer.candidate.host.id, at: offer.readyAt };
+  const useful = reachable(state, cell, candidates);
+  const gpus = useful.reduce((bits, { gpu }) => bits | (1 << gpu), 0);
+  return { kind: 'wait', reason: 'memory', gpus, timer };
 }
 
 function planOf({ candidate, claim, isOverflow }: Offer): Plan {

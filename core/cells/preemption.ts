@@ -1,11 +1,9 @@
 import { candidatesFor, placeOf, hasCapacity } from '../allocation/plan.ts';
 import { type Preemption, findPreemption } from '../allocation/preempt.ts';
-import { isUnaffected } from './retries.ts';
 import { startAsPlanned } from './serve.ts';
 import { suspend } from './suspension.ts';
 import { stopWaiting } from './waiting.ts';
 import { haveSameUser, isJobInLine } from '../fair-share/jobs.ts';
-import { awaitsTurnTimer } from '../fair-share/ranks.ts';
 import { maxMbOf } from '../fair-share/time-slices.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { type Execution, isDeferred } from '../state/execution.ts';
@@ -15,6 +13,8 @@ import { type State, fact } from '../state/state.ts';
 
 /** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
 const MAX_CLAIMANTS = 64;
+/** With up to this many waiting cells, each of them looks for victims at every event. */
+const SHORT_QUEUE = 3;
 
 /**
  * Preemption under fair sharing. In queue order, each waiting cell is nominated for the GPUs that it
@@ -32,7 +32,7 @@ export function preemptCells(state: State): void {
       setNomination(state, cell, undefined);
       continue;
     }
-    if (sharesGpu(state, cell) && canAwaitTimer(state, cell)) continue;
+    if (canAwaitTimer(state, cell) && sharesGpu(state, cell)) continue;
     const places = candidatesFor(state, cell);
     const isWhole = places[0]?.gpu === -1;
     const consent = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
@@ -79,12 +79,16 @@ export function startNominees(state: State): void {
   }
 }
 
-/** Whether the search for cells to suspend for `cell` can wait for the periodic `turns` timer. */
-function canAwaitTimer(state: State, cell: Execution): boolean {
-  if (awaitsTurnTimer(state, cell)) return true;
-  const changed = state.marks.sharedGpus;
-  if (!state.turnTimerArmed || cell.waitingSince === state.now) return false;
-  return changed.length > 0 && isUnaffected(state, cell, changed);
+/**
+ * Whether the search for the cell's victims can wait for the `turns` timer, which fires every few
+ * seconds. Time slices end without an event anyway, and a long queue then costs little per event.
+ */
+function canAwaitTimer(
+  { turnTimerArmed, now, queue }: State,
+  { turn, waitingSince }: Execution,
+): boolean {
+  const hasUserActed = turn!.interrupt !== 'none' || turn!.prompt !== undefined;
+  return turnTimerArmed && queue.size > SHORT_QUEUE && waitingSince !== now && !hasUserActed;
 }
 
 function hasWaitedTooLong({ now, config }: State, { turn, waitingSince }: Execution): boolean {

@@ -94,10 +94,7 @@ function serveOnKernel(
 
 /** Whether a cell that would share a GPU should migrate now. If it should later, sets a timer. */
 function leavesSharedGpus(state: State, cell: Execution, plan: Plan | Wait): boolean {
-  const shares =
-    plan.kind === 'plan'
-      ? plan.claim !== undefined
-      : plan.reason === 'no-memory' || plan.reason === 'too-soon';
+  const shares = plan.kind === 'plan' ? plan.claim !== undefined : plan.reason === 'memory';
   const time = shares && cell.state !== 'suspended' ? migrationTime(state, cell, plan) : undefined;
   return time !== undefined && isDueElseWake(state, time.host, time.at);
 }

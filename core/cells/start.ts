@@ -5,7 +5,7 @@ import { explainRefusals } from './explain.ts';
 import { askForGangHosts } from './gang-waiting.ts';
 import { startNominees } from './preemption.ts';
 import { awaitQuota } from './quota.ts';
-import { isBackingOff, isUnaffected } from './retries.ts';
+import { stillWaits } from './retries.ts';
 import { beginRun } from './run.ts';
 import { serve } from './serve.ts';
 import {
@@ -54,18 +54,20 @@ export function startCells(state: State): void {
   // Update reservations first, because a reservation that ends frees its host for the queue.
   if (hasRoom && !state.isFairShare) reserveForOldest(state, hosts);
   const only = hosts.length === 1 && !marks.moves ? state.hosts[hosts[0]!]! : null;
+  const freed = marks.freedGpus;
   while (hosts.length > 0) hosts.pop();
+  marks.freedGpus = 0;
   marks.moves = false;
   if (hasRoom && state.reservations > 0) serveReserved(state);
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
-    startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only);
+    startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only, freed);
   } else if (cells.length > 1) {
     const executions = takeMarks(cells).map((slot) => state.executions.slots[slot]!);
     const pending = executions.filter((each) => each.state !== 'done').sort(state.queue.compare);
-    for (const execution of pending) startNext(state, execution, hasRoom, only);
+    for (const execution of pending) startNext(state, execution, hasRoom, only, freed);
   }
-  if (hasRoom) serveQueue(state, only, null);
+  if (hasRoom) serveQueue(state, only, freed, null);
   if (state.draining.length > 0 && state.queue.size > 0) resumeOnDraining(state);
   if (marks.fleet) {
     marks.fleet = false;
@@ -89,8 +91,14 @@ function resumeOnDraining(state: State): void {
     if (serve(state, execution, null) === 'served') stopWaiting(state, execution);
 }
 
-function startNext(state: State, execution: Execution, hasRoom: boolean, only: Host | null): void {
-  if (hasRoom) serveQueue(state, only, execution);
+function startNext(
+  state: State,
+  execution: Execution,
+  hasRoom: boolean,
+  only: Host | null,
+  freed: number,
+): void {
+  if (hasRoom) serveQueue(state, only, freed, execution);
   examine(state, execution);
 }
 
@@ -197,14 +205,20 @@ function startOrWait(state: State, execution: Execution): void {
  * Serves the waiting cells that now fit on `host`, or on any host if it is null. With `before`,
  * only cells ahead of that execution are tried.
  */
-function serveQueue(state: State, host: Host | null, before: Execution | null): void {
+function serveQueue(
+  state: State,
+  host: Host | null,
+  freed: number,
+  before: Execution | null,
+): void {
   if (state.queue.size === 0) return;
   state.queue.pass(
     (group) => mayServe(state, group, host),
     (execution, group) => {
       if (
         !state.config.strictOrder &&
-        (isBackingOff(state, execution) || isOutOfReach(state, execution, host))
+        host !== null &&
+        (isOutOfReach(state, execution, host) || stillWaits(state, execution, host, freed))
       )
         return 'blocked-self';
       const outcome = serve(state, execution, state.config.strictOrder ? null : host, group);
@@ -220,8 +234,9 @@ function serveQueue(state: State, host: Host | null, before: Execution | null): 
  * Whether a change on `host` cannot help the waiting cell, because its kernel has no replica there
  * and cannot migrate there.
  */
-function isOutOfReach(state: State, execution: Execution, host: Host | null): boolean {
-  if (host === null || !state.sharesGpus || !isUnaffected(state, execution, [host.id]))
+function isOutOfReach(state: State, execution: Execution, host: Host): boolean {
+  if (!state.sharesGpus) return false;
+  if (state.sessions[execution.session]!.replicas.some((each) => each.host === host.id))
     return false;
   if (isDeferred(execution)) return true;
   if (!state.policy.migrates || execution.need.gpuMillis > host.idle.gpuMillis) return true;

@@ -86,10 +86,10 @@ export function rankCells(state: State): void {
 }
 
 /**
- * Whether the cell's rank and victims are reviewed only when the timer for turns fires, every few
+ * Whether the cell's rank is reviewed only when the timer for turns fires, every few
  * seconds. That holds once it has waited a time slice, so that a long queue costs little per event.
  */
-export function awaitsTurnTimer(state: State, { turn, waitingSince }: Execution): boolean {
+function awaitsTurnTimer(state: State, { turn, waitingSince }: Execution): boolean {
   if (!state.turnTimerArmed || waitingSince === -1) return false;
   const hasUserActed = turn!.interrupt !== 'none' || turn!.prompt !== undefined;
   return !hasUserActed && state.now - waitingSince > state.config.timeSliceMs;
@@ -137,5 +137,6 @@ export function armTurnTimer(state: State): void {
 /** A cell may have risen above another that has reserved idle GPUs, so those hosts are tried again. */
 export function turnTimerFired(state: State): void {
   state.turnTimerArmed = false;
-  for (const { nomination } of state.nominees) markHost(state, nomination!.plan.host);
+  for (const { nomination } of state.nominees)
+    markHost(state, nomination!.plan.host, nomination!.gpus);
 }

@@ -90,7 +90,9 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
     proc.isBusy = active !== undefined && isUnderWay(active) && active.container === container;
     host.processes.push(proc);
   }
-  markHost(state, id);
+  const onlyGrows =
+    proc.claim !== undefined && kept?.state === 'resident' && kept.keptMb >= proc.keptMb;
+  markHost(state, id, onlyGrows ? 0 : -1);
   if (kept === undefined) {
     endProcess(proc);
     return;

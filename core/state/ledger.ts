@@ -150,7 +150,7 @@ function releaseShared(state: State, execution: Execution): void {
   execution.claim = undefined;
   execution.sharedDevice = -1;
   if (--host.gpus[gpu]!.cells === 0) releasePart(state, execution, partOfSharedGpu(host, gpu));
-  markHost(state, host.id);
+  markHost(state, host.id, 1 << gpu);
 }
 
 function partOfSharedGpu({ id }: Host, gpu: number): Part {
@@ -173,7 +173,7 @@ function releasePart(state: State, execution: Execution, part: Part): void {
   countAllocated(state, host, execution.session, execution.cell, need.gpuMillis, -1);
   if (host.allocated.gpuMillis === 0 && host.running === 0) host.poolClass = 0;
   state.index.touch(host);
-  markHost(state, host.id);
+  markHost(state, host.id, need === SHARED_GPU ? 0 : -1);
 }
 
 /** Records whether a device is missing from its host. Missing devices add no GPU-hours. */

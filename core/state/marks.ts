@@ -13,6 +13,8 @@ export interface Marks {
   readonly cells: number[];
   /** ids of the hosts on which GPUs may have become free */
   readonly hosts: number[];
+  /** bit set of the GPUs on which memory may have become free, on any of those hosts */
+  freedGpus: number;
   /** ids of the hosts on whose shared GPUs something has changed */
   readonly sharedGpus: number[];
   /** hosts whose pool of prewarmed containers may be too small */
@@ -48,6 +50,7 @@ export function newMarks(): Marks {
     kernels: [],
     cells: [],
     hosts: [],
+    freedGpus: 0,
     sharedGpus: [],
     pools: [],
     claims: false,
@@ -68,9 +71,13 @@ export function markCell({ marks }: Marked, execution: number): void {
   marks.cells.push(execution);
 }
 
-/** Tells `settle` that GPUs may have become free on the host, so that it retries waiting cells. */
-export function markHost({ marks }: Marked, host: number): void {
+/**
+ * Tells `settle` that GPUs may have become free on the host, so that it retries waiting cells.
+ * `gpus` is a bit set that limits this to some GPUs; cells that wait for others are then skipped.
+ */
+export function markHost({ marks }: Marked, host: number, gpus = -1): void {
   marks.any = true;
+  marks.freedGpus |= gpus;
   if (!marks.hosts.includes(host)) marks.hosts.push(host);
 }
 

@@ -19,7 +19,7 @@ export function setNomination(state: State, cell: Execution, next: Nomination | 
   if (next === undefined) nominees.splice(nominees.indexOf(cell), 1);
   const { host } = previous.plan;
   const kept = next?.plan.host === host ? next.gpus : 0;
-  if ((previous.gpus & ~kept) !== 0) markHost(state, host);
+  if ((previous.gpus & ~kept) !== 0) markHost(state, host, previous.gpus);
 }
 
 /** The other waiting cells whose nominations on this host `cell` must respect. */

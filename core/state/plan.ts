@@ -18,24 +18,23 @@ export interface Plan {
   readonly isOverflow: boolean;
 }
 
-/**
- * - `no-gpus`: no replica's host has enough idle GPUs
- * - `no-memory`: no GPU that the cell could share has the memory
- * - `own-gpus`: the kernel's state is worth waiting for, on its GPUs or its replica
- * - `paused`: a suspended cell cannot resume on its GPUs
- * - `too-soon`: a GPU could be had, but evicting others or moving costs more than waiting
- * - `policy`: the policy's `gpu` has said so
- */
-export type WaitReason = 'no-gpus' | 'no-memory' | 'own-gpus' | 'paused' | 'too-soon' | 'policy';
-
-/** Why a cell cannot run now. Only a wait that ends by itself has a timer. */
+/** Why a cell cannot run now. */
 export type Wait =
-  | { readonly kind: 'wait'; readonly reason: Exclude<WaitReason, 'too-soon'> }
+  /**
+   * - `no-gpus`: no replica's host has enough idle GPUs
+   * - `own-gpus`: the kernel's state is worth waiting for, on its GPUs or its replica
+   * - `paused`: a suspended cell cannot resume on its GPUs
+   * - `policy`: the policy's `gpu` has said so
+   */
+  | { readonly kind: 'wait'; readonly reason: 'no-gpus' | 'own-gpus' | 'paused' | 'policy' }
+  /** No GPU that the cell could share has room, or making room costs more than waiting. */
   | {
       readonly kind: 'wait';
-      readonly reason: 'too-soon';
-      readonly host: number;
-      readonly until: number;
+      readonly reason: 'memory';
+      /** bit set of the GPUs on which freed memory would help */
+      readonly gpus: number;
+      /** when, and on which host, the wait ends by itself */
+      readonly timer: { readonly host: number; readonly at: number } | undefined;
     };
 
 /** A waiting cell's reservation of GPUs under fair sharing: its plan, once the victims have left. */
@@ -54,7 +53,6 @@ export interface Nomination {
 
 export const WAIT = {
   noGpus: { kind: 'wait', reason: 'no-gpus' },
-  noMemory: { kind: 'wait', reason: 'no-memory' },
   ownGpus: { kind: 'wait', reason: 'own-gpus' },
   paused: { kind: 'wait', reason: 'paused' },
   policy: { kind: 'wait', reason: 'policy' },
