@@ -16,6 +16,7 @@ import type {
   AgentNotice,
   GatewayNotice,
   GatewayRequest,
+  KernelReport,
   RestoreAnswer,
   StateReport,
 } from '../../../live/wire/messages.ts';
@@ -263,14 +264,13 @@ export class FakeAgents {
     for (const host of this.hosts.filter((each) => this.#hears(each)))
       this.#say(() => {
         const gpus = this.#gpuReport(host);
-        const positions = this.#logs.reports(host).map((report) => {
-          const kept = this.kept.get(`${host} ${report.kernel}`);
+        const positions = this.#reports(host).map((report) => {
           const { startFailure } = this;
           if (startFailure !== '' && report.process === 'starting')
             return { ...report, process: 'dead' as const, startFailure };
           const isMeasured = this.memory !== undefined && report.process === 'ready';
           const size = isMeasured && { memoryMb: this.memory!.processMb };
-          return { ...report, ...size, ...(kept && { kept }) };
+          return { ...report, ...size };
         });
         const memory = this.memory && {
           memory: {
@@ -285,6 +285,13 @@ export class FakeAgents {
       });
   }
 
+  #reports(host: string): KernelReport[] {
+    return this.#logs.reports(host).map((report) => {
+      const kept = this.kept.get(`${host} ${report.kernel}`);
+      return { ...report, ...(kept && { kept }) };
+    });
+  }
+
   availableMb(): number {
     const { totalMb, otherMb, processMb } = this.memory!;
     const all = [...this.groups.values()].flatMap(({ members }) => [...members.values()]);
@@ -292,7 +299,7 @@ export class FakeAgents {
   }
 
   #helloOf(host: string): AgentHello {
-    const kernels = this.#logs.reports(host);
+    const kernels = this.#reports(host);
     const gpuList = this.#realGpus?.list(host);
     const gpus = {
       gpus: gpuList?.length ?? this.gpus,
@@ -382,7 +389,7 @@ export class FakeAgents {
           return { refused: canPark ? 'large' : 'unparkable', usedMb };
         if (!run.isSuspended) run.suspendedAt = Date.now();
         run.isSuspended = true;
-        return { devices: run.start.devices };
+        return { devices: run.start.devices, usedMb };
       }
       case 'resume-cell': {
         const run = this.groups.get(request.kernel)?.run;
@@ -410,7 +417,7 @@ export class FakeAgents {
         return this.saved.get(request.kernel)?.state;
       }
       case 'report':
-        return this.#logs.reports(host);
+        return this.#reports(host);
       case 'start-pooled':
         this.pooled.get(host)!.add(request.pooled);
         this.#notifyGateway(host, { t: 'pooled-ready', pooled: request.pooled });

@@ -137,7 +137,10 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
         isSuspended: true,
         suspensionMs: Date.now() - group.run.suspendedAt!,
       }),
-    ...(group.run?.start.executor === member && { suspendedMs: group.run.suspendedMs ?? 0 }),
+    ...(group.run?.start.executor === member && {
+      suspendedMs: group.run.suspendedMs ?? 0,
+      ...(group.run.start.claim && { hasClaim: true }),
+    }),
   };
 }
 
