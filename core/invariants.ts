@@ -132,10 +132,13 @@ function sumExecutions(state: State, on: SumsOn): void {
 
 function checkSuspended(state: State, execution: Execution): void {
   const { id, host, ticket, turn, container, ranOn } = execution;
-  assert(host === -1 && turn?.charged === 0, `execution ${id}: is suspended, and holds GPUs`);
+  assert(
+    host === -1 && turn?.pause !== undefined && turn.slice === undefined,
+    `execution ${id}: is suspended, and holds GPUs`,
+  );
   const isThere = ticket !== 0 && state.containers.get(container)?.host === ranOn;
   assert(isThere, `execution ${id}: is suspended in a container that is gone`);
-  const failed = turn.devices & state.hosts[ranOn]!.excludedDevices;
+  const failed = turn.pause.devices & state.hosts[ranOn]!.excludedDevices;
   assert(failed === 0, `execution ${id}: waits for a GPU that is excluded`);
 }
 

@@ -37,7 +37,13 @@ export function candidatesOfCell(state: State, execution: Execution): Candidate[
     const { replica, ranOn, container, turn } = execution;
     const host = state.hosts[ranOn]!;
     const proc = processIn(host, container) ?? newProcess(container, session.id);
-    return devicesIn(turn!.devices).map((gpu) => ({ replica, host, gpu, proc, isMove: false }));
+    return devicesIn(turn!.pause!.devices).map((gpu) => ({
+      replica,
+      host,
+      gpu,
+      proc,
+      isMove: false,
+    }));
   }
   return candidatesOf(state, session, execution).filter(
     ({ replica, host }) =>
@@ -97,7 +103,7 @@ export function isOpenTo(state: State, cell: Execution, { host, gpu, proc }: Can
 /** The cells that run on the GPU, or are suspended and will return to it. */
 export function cellsOn(state: State, host: Host, gpu: number): Execution[] {
   return state.runs!.on(host.id).filter((each) => {
-    const devices = each.state === 'suspended' ? each.turn!.devices : devicesOf(each);
+    const devices = each.state === 'suspended' ? each.turn!.pause!.devices : devicesOf(each);
     return (devices & (1 << gpu)) !== 0;
   });
 }

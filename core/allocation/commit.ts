@@ -105,7 +105,7 @@ function enterRun(
   const { claim } = execution;
   if (claim !== undefined && view.order !== undefined) {
     const neighbours = host.processes.filter((each) => each !== own && occupies(each, gpus[0]!));
-    execution.givingWay = neighbours.sort(view.order).map((each) => each.session);
+    execution.sharing!.givingWay = neighbours.sort(view.order).map((each) => each.session);
   }
   // Plain sharing evicts no process. For a fixed fraction of a GPU, only the host's agent checks
   // whether the cell's memory fits beside the other processes.
@@ -167,7 +167,7 @@ function startOf(own: TrackedProcess, steps: readonly Step<TrackedProcess>[]): G
 export function parkSuspended(state: State, host: Host, execution: Execution, usedMb: number) {
   const proc = processIn(host, execution.container);
   if (proc === undefined) return;
-  const { devices } = execution.turn!;
+  const { devices } = execution.turn!.pause!;
   if ((proc.devices & devices) !== devices) setGpus(proc, devicesIn(devices));
   noteProcess(state, host, proc.container, { usedMb, canPark: true, canRestart: false });
   for (const each of displaced(state, host, proc) ?? []) {

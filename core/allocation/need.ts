@@ -29,7 +29,7 @@ export const MEASURED_RULES: MemoryRules<State> = {
   asksForRoom: true,
   claimOf,
   sizeMb: ({ neededMb = 0 }) => neededMb,
-  wantsLargest: (_state, _use, cell) => cell?.repeat === 'keeps-lacking-memory',
+  wantsLargest: (_state, _use, cell) => cell?.sharing?.repeat === 'keeps-lacking-memory',
   rebook,
   knows: ({ neededMb, load }, proc, kept) =>
     neededMb === neededMbOf(kept) && proc?.cacheMb === kept.cacheMb && (kept.load ?? load) === load,
@@ -58,7 +58,7 @@ function claimOf(
   const { memoryMb, outsideMb } = host.gpus[gpu]!;
   const usableMb = Math.max(0, memoryMb - outsideMb);
   const use = gpuUseOf(state.sessions[cell.session]!);
-  const repeat = cell.state === 'suspended' ? undefined : cell.repeat;
+  const repeat = cell.state === 'suspended' ? undefined : cell.sharing?.repeat;
   const knownMb = Math.min(usableMb, comingMb(cell, use, gpu, proc));
   const forMs = PROMISE_MS + Math.round(loadEstimateMs(state, knownMb));
   // The turn must last until the cell is past the point at which it failed.

@@ -24,7 +24,7 @@ export function planSharedGpu(
   const timer = offer && { host: offer.candidate.host.id, at: offer.readyAt };
   const useful = reachable(state, cell, candidates);
   const gpus = useful.reduce((bits, { gpu }) => bits | (1 << gpu), 0);
-  return { kind: 'wait', reason: 'memory', gpus, timer };
+  return { kind: 'wait', reason: 'memory', plannedAt: state.now, gpus, timer };
 }
 
 function planOf({ candidate, claim, isOverflow }: Offer): Plan {

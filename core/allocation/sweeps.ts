@@ -14,9 +14,12 @@ export const MAX_MEASURING_MS = 600_000;
 export const MAX_JOBS_PER_GPU = 4;
 
 /** The memory of the largest job of the same sweep that is under way; 0 if none has any. */
-export function sweepMb({ executions, hosts }: State, { sweep }: Execution): number {
+export function sweepMb({ executions, hosts }: State, { sharing }: Execution): number {
+  const sweep = sharing?.sweep;
   if (sweep === undefined) return 0;
-  const siblings = executions.slots.filter((each) => each.sweep === sweep && isUnderWay(each));
+  const siblings = executions.slots.filter(
+    (each) => each.sharing?.sweep === sweep && isUnderWay(each),
+  );
   return Math.max(
     0,
     ...siblings.map((each) => processIn(hosts[each.ranOn]!, each.container)?.keptMb ?? 0),
@@ -25,18 +28,19 @@ export function sweepMb({ executions, hosts }: State, { sweep }: Execution): num
 
 /** When the job may join its user's jobs on this GPU; Infinity while there are too many. */
 export function sweepReadyAt(state: State, job: Execution, host: Host, gpu: number): number {
-  if (job.sweep === undefined || job.state === 'suspended') return state.now;
+  const sweep = job.sharing?.sweep;
+  if (sweep === undefined || job.state === 'suspended') return state.now;
   const user = userOf(state.sessions[job.session]!);
   const jobs = state
     .runs!.on(host.id)
     .filter(
       (each) =>
-        each.sweep !== undefined &&
+        each.sharing?.sweep !== undefined &&
         each.sharedDevice === gpu &&
         userOf(state.sessions[each.session]!) === user,
     );
   if (jobs.length >= MAX_JOBS_PER_GPU) return Infinity;
-  const siblings = jobs.filter(({ sweep }) => sweep === job.sweep);
+  const siblings = jobs.filter(({ sharing }) => sharing?.sweep === sweep);
   return Math.max(state.now, ...siblings.map((each) => measuredAt(host, each)));
 }
 

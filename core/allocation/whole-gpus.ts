@@ -90,7 +90,8 @@ export function mayMigrate({ policy }: State, { replicas }: Session): boolean {
 
 /** The particular GPUs that the cell needs in this place, as a bit set; 0 if any will do. */
 export function boundGpus(state: State, cell: Execution, { proc, isMove }: Candidate): number {
-  if (cell.state === 'suspended') return cell.turn!.devices | (hasCuda(proc) ? proc.devices : 0);
+  if (cell.state === 'suspended')
+    return cell.turn!.pause!.devices | (hasCuda(proc) ? proc.devices : 0);
   const { gpuMillis } = cell.need;
   const isBound =
     !isMove && suits(proc, gpuMillis) && hasCuda(proc) && !isMovable(state, proc, gpuMillis);
@@ -110,7 +111,9 @@ export function planWholeGpusAt(
   else if (replica === -1) isAdmitted = admitsMigration(state, host, session, cell);
   else isAdmitted = canLead(state, session, replica, cell, host);
   if (!isAdmitted) return undefined;
-  const devices = isSuspended ? cell.turn!.devices : chooseGpus(state, host, proc.container, cell);
+  const devices = isSuspended
+    ? cell.turn!.pause!.devices
+    : chooseGpus(state, host, proc.container, cell);
   return wholeGpusFit(state, cell, candidate, devices)
     ? wholePlan(host, replica, devices, isMove)
     : undefined;

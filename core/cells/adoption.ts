@@ -151,8 +151,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   execution.gpuType = session!.gpuType;
   execution.submittedAt = event.submittedAt;
   execution.expectedMs = -1;
-  execution.mayShare = mayShare;
-  execution.sweep = event.sweep;
+  if (mayShare) execution.sharing = { repeat: undefined, sweep: event.sweep };
   execution.attempt = event.attempt;
   // How the cell spent its time under the previous scheduler is unknown, so report all of that time
   // as the step `gateway`.
@@ -189,7 +188,6 @@ function adoptSuspended(state: State, execution: Execution, event: ExecutionAdop
   execution.need = ZERO;
   allocate(state, execution, host);
   beginRun(state, state.sessions[event.session]!, execution, event.replica, container);
-  execution.turn!.stoppedAt = state.now;
   giveBack(state, execution);
   execution.need = need;
   awaitTurn(state, execution, event.devices);

@@ -134,7 +134,9 @@ export function exhausted(state: State, { session: id, repeat }: MemoryExhausted
   const isPlain = state.config.gpuSharing === 'plain';
   loseRun(state, execution);
   if (isPlain) reactToError(state, execution, repeat.neededMb);
-  execution.repeat = execution.repeat ? 'keeps-lacking-memory' : 'lacked-memory';
+  const { sharing } = execution;
+  if (sharing !== undefined)
+    sharing.repeat = sharing.repeat ? 'keeps-lacking-memory' : 'lacked-memory';
   noteReason(execution, 'out-of-memory');
   retry(state, execution, !isPlain);
 }

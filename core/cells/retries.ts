@@ -12,24 +12,18 @@ const RETRY_MS = 30_000;
 
 /** Records the planner's latest answer, and sets the timer of a wait that ends by itself. */
 export function noteWait(state: State, cell: Execution, wait: Wait | undefined): void {
-  const { now } = state;
   cell.wait = wait;
-  if (wait?.reason !== 'memory') return;
-  // Cells are retried at the same moments, so that they keep their order.
-  cell.retryAt = now - (now % RETRY_MS) + RETRY_MS;
-  if (wait.timer !== undefined) isDueElseWake(state, state.hosts[wait.timer.host]!, wait.timer.at);
+  const timer = wait?.reason === 'memory' ? wait.timer : undefined;
+  if (timer !== undefined) isDueElseWake(state, state.hosts[timer.host]!, timer.at);
 }
 
 /**
  * Whether the cell's wait for memory still holds after a change on the host, which concerned only
  * the GPUs `freed`. If so, makes sure that the cell is planned again within `RETRY_MS`.
  */
-export function stillWaits(
-  state: State,
-  { wait, retryAt }: Execution,
-  host: Host,
-  freed: number,
-): boolean {
+export function stillWaits(state: State, { wait }: Execution, host: Host, freed: number): boolean {
   if (wait?.reason !== 'memory' || freed === ANY_GPU || (wait.gpus & freed) !== 0) return false;
+  // Cells are retried at the same moments, so that they keep their order.
+  const retryAt = wait.plannedAt - (wait.plannedAt % RETRY_MS) + RETRY_MS;
   return !isDueElseWake(state, host, Math.min(wait.timer?.at ?? Infinity, retryAt));
 }

@@ -135,7 +135,7 @@ function runWhenReady(state: State, session: Session, execution: Execution): voi
     // The GPUs that were set aside during the migration are occupied, or the cell will share one.
     release(state, execution);
     holdGpus(state, state.hosts[container.host]!);
-    if (execution.mayShare) execution.yielded = 0;
+    if (execution.sharing !== undefined) execution.yielded = 0;
     execution.container = -1;
     execution.state = 'new';
     markCell(state, execution.slot);

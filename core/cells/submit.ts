@@ -33,9 +33,8 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.moves = event.moves === true;
   execution.job = event.job;
   const isWhole = event.wholeGpus || execution.moves || (event.isJob && !state.memory.sharesJobs);
-  execution.mayShare = state.sharesGpus && !isWhole;
-  execution.repeat = event.repeat;
-  execution.sweep = event.sweep;
+  if (state.sharesGpus && !isWhole)
+    execution.sharing = { repeat: event.repeat, sweep: event.sweep };
   if (state.isFairShare) execution.turn = newTurn(event.background === true, event.isJob);
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;

@@ -40,13 +40,14 @@ export function beginTurn(state: State, execution: Execution): void {
   const share = shareToChange(state, userOf(state.sessions[execution.session]!));
   // `chargeSharers` charges the cells that share a GPU.
   const wholeMillis = execution.claim === undefined ? need.gpuMillis : 0;
-  turn.charged = wholeMillis * (turn.isBackground ? config.backgroundCharge : 1);
-  share.charged += turn.charged;
-  turn.runsSince = now;
+  const charged = wholeMillis * (turn.isBackground ? config.backgroundCharge : 1);
+  const slice = { since: now, charged, earlyUntil: -1, protectedUntil: 0 };
+  turn.slice = slice;
+  share.charged += charged;
   state.contenders?.notRunning.delete(execution);
   const isRescued = turn.urgency <= URGENCY.starved;
   const minMs = turn.urgency === URGENCY.interrupted ? TO_STOP_MS : ASK_AGAIN_MS;
-  if (isRescued) turn.protectedUntil = now + Math.max(config.timeSliceMs, minMs);
+  if (isRescued) slice.protectedUntil = now + Math.max(config.timeSliceMs, minMs);
   if (turn.interrupt !== 'none') turn.interrupt = 'served';
   const isAnswered = turn.prompt === 'answered';
   if (isAnswered) delete turn.prompt;
@@ -56,28 +57,28 @@ export function beginTurn(state: State, execution: Execution): void {
   // (`share.early`), which thus remains for the user's notebook cells.
   if (turn.isJob && turn.urgency === URGENCY.none) return;
   share.early += earlyOf(need.gpuMillis, 1);
-  turn.earlyUntil = now + config.timeSliceMs;
+  slice.earlyUntil = now + config.timeSliceMs;
 }
 
 export function endTurn(state: State, execution: Execution): void {
   const { turn, need, session } = execution;
   if (turn === undefined) return;
   state.contenders?.notRunning.add(execution);
+  const { charged = 0, earlyUntil = -1 } = turn.slice ?? {};
   const share = shareToChange(state, userOf(state.sessions[session]!));
-  share.charged = Math.max(0, share.charged - turn.charged);
-  if (turn.earlyUntil > state.now) {
-    const unused = (turn.earlyUntil - state.now) / state.config.timeSliceMs;
+  share.charged = Math.max(0, share.charged - charged);
+  if (earlyUntil > state.now) {
+    const unused = (earlyUntil - state.now) / state.config.timeSliceMs;
     share.early = Math.max(0, share.early - earlyOf(need.gpuMillis, unused));
   }
-  turn.charged = 0;
-  turn.earlyUntil = -1;
+  turn.slice = undefined;
 }
 
 /** Asks the cell's host to suspend it, unless it has more GPU memory than `mostMb`. */
 export function suspend(state: State, execution: Execution, maxMb: number): void {
   const { slot, ticket, session, cell } = execution;
   execution.state = 'suspending';
-  execution.turn!.stoppedAt = state.now;
+  execution.turn!.pause = { since: state.now, devices: 0 };
   state.effects.push({
     kind: 'park-execution',
     execution: slot,
@@ -91,7 +92,7 @@ export function suspend(state: State, execution: Execution, maxMb: number): void
 function asked(state: State, event: { execution: number; ticket: number }, at: Execution['state']) {
   const execution = state.executions.slots[event.execution];
   const isCurrent = execution?.ticket === event.ticket && execution.state === at;
-  return isCurrent && (execution.turn?.stoppedAt ?? -1) !== -1 ? execution : undefined;
+  return isCurrent && execution.turn?.pause !== undefined ? execution : undefined;
 }
 
 /** The host refused to suspend the cell, which keeps running. Backs off before asking again. */
@@ -100,14 +101,14 @@ export function suspensionRefused(state: State, event: SuspensionRefused): void 
   if (execution === undefined) return;
   const turn = execution.turn!;
   execution.state = 'running';
-  turn.stoppedAt = -1;
+  turn.pause = undefined;
   turn.usedMb = event.usedMb ?? turn.usedMb;
   turn.refusedUntil = state.now + (event.why === 'unparkable' ? REFUSED_MS : ASK_AGAIN_MS);
   if (event.why !== 'unparkable' || !turn.isBackground || execution.claim !== undefined) return;
   // A background cell that cannot be suspended is charged in full, like an ordinary cell.
   const share = shareToChange(state, userOf(state.sessions[execution.session]!));
-  share.charged += execution.need.gpuMillis - turn.charged;
-  turn.charged = execution.need.gpuMillis;
+  share.charged += execution.need.gpuMillis - turn.slice!.charged;
+  turn.slice!.charged = execution.need.gpuMillis;
 }
 
 /**
@@ -125,7 +126,7 @@ export function parked(state: State, event: ExecutionParked): void {
   const turn = execution.turn!;
   const host = state.hosts[execution.host]!;
   const devices = event.devices ?? devicesOf(execution);
-  turn.overheadMs += state.now - turn.stoppedAt;
+  turn.overheadMs += state.now - turn.pause!.since;
   turn.usedMb = event.usedMb ?? 0;
   giveBack(state, execution);
   awaitTurn(state, execution, devices);
@@ -147,7 +148,6 @@ export function awaitGpusInRun(
   if (execution.state !== 'running' || state.reserves) return;
   const { session, cell, ranOn, container } = execution;
   execution.turn ??= newTurn(false);
-  execution.turn.stoppedAt = state.now;
   giveBack(state, execution);
   execution.need = need;
   awaitTurn(state, execution, devices, { isLate: true });
@@ -171,7 +171,8 @@ export function awaitTurn(
   devices: number,
   { isLate } = { isLate: false },
 ): void {
-  execution.turn!.devices = devices;
+  const turn = execution.turn!;
+  turn.pause = { since: turn.pause?.since ?? state.now, devices };
   execution.state = 'suspended';
   execution.suspensions++;
   execution.waitingSince = state.now;
@@ -209,9 +210,9 @@ export function resumed(state: State, event: ExecutionResumed): void {
   const execution = asked(state, event, 'running');
   if (execution === undefined) return;
   const turn = execution.turn!;
-  turn.overheadMs += state.now - turn.runsSince;
-  turn.suspendedMs += state.now - turn.stoppedAt;
-  turn.stoppedAt = -1;
+  turn.overheadMs += state.now - turn.slice!.since;
+  turn.suspendedMs += state.now - turn.pause!.since;
+  turn.pause = undefined;
   state.totals.parkings += event.cards?.parkings ?? 0;
   state.totals.restarts += event.cards?.restarts ?? 0;
 }
@@ -219,7 +220,7 @@ export function resumed(state: State, event: ExecutionResumed): void {
 /** Handles an interrupt: a suspended cell must resume before it can stop, so make it urgent. */
 export function hurry(state: State, session: number): void {
   const turn = state.executions.slots[state.sessions[session]?.active ?? -1]?.turn;
-  if (turn === undefined || turn.stoppedAt === -1) return;
+  if (turn?.pause === undefined) return;
   if (turn.interrupt === 'none') turn.interrupt = 'waits';
   else if (turn.interrupt === 'served') turn.interrupt = 'waits-again';
 }

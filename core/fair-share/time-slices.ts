@@ -40,13 +40,14 @@ export function verdictOn(state: State, victim: Execution, claimant: Execution):
   if (!givesWay && !outranks(state, claimant, victim)) return 'never';
   const hasSlices = givesWay || config.timeSliceMs > 0;
   if (!hasSlices || own.refusedUntil > now + config.timeSliceMs) return 'never';
+  const { since, protectedUntil } = own.slice!;
   const isBusy =
-    own.stoppedAt !== -1 || own.refusedUntil > now || (own.protectedUntil > now && !isIdle);
+    own.pause !== undefined || own.refusedUntil > now || (protectedUntil > now && !isIdle);
   if (isBusy) return 'later';
   if (givesWay || other.urgency === URGENCY.interrupted) return 'now';
   // A new or starving cell may preempt a cell that has run one time slice in total. Other waiting
   // cells must let it run a whole slice since it last resumed.
-  const ranMs = other.urgency > URGENCY.fresh ? now - own.runsSince : servedMs(state, victim);
+  const ranMs = other.urgency > URGENCY.fresh ? now - since : servedMs(state, victim);
   return ranMs >= config.timeSliceMs && own.usedMb <= worthMb(state, victim) ? 'now' : 'later';
 }
 

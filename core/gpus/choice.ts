@@ -6,8 +6,8 @@ import type { State } from '../state/state.ts';
 /** Decides whether a cell shares a GPU, and which GPUs of a host it gets if it does not. */
 
 /** Whether the cell is to share a GPU. A process that is bound to several never does. */
-export function sharesGpu(state: State, { mayShare, need, session }: Execution): boolean {
-  if (!mayShare || need.gpuMillis === 0 || need.gpuMillis > 1000) return false;
+export function sharesGpu(state: State, { sharing, need, session }: Execution): boolean {
+  if (sharing === undefined || need.gpuMillis === 0 || need.gpuMillis > 1000) return false;
   return state.sessions[session]!.replicas.every(({ host, container }) => {
     const proc = host === -1 ? undefined : processIn(state.hosts[host]!, container);
     return !hasCuda(proc) || proc!.cards.length === 1;
@@ -58,7 +58,7 @@ export function awaitedGpus(state: State, host: Host): number {
   let awaited = 0;
   for (const { isBusy, session } of host.processes) {
     const active = isBusy ? state.executions.slots[state.sessions[session]!.active] : undefined;
-    if (active?.state === 'suspended') awaited |= active.turn!.devices;
+    if (active?.state === 'suspended') awaited |= active.turn!.pause!.devices;
   }
   return awaited;
 }
@@ -69,5 +69,5 @@ export function awaitedGpus(state: State, host: Host): number {
  */
 export function gpusToResume(state: State, { turn, ranOn, container }: Execution): number {
   const proc = processIn(state.hosts[ranOn]!, container);
-  return hasCuda(proc) ? proc!.devices | turn!.devices : turn!.devices;
+  return hasCuda(proc) ? proc!.devices | turn!.pause!.devices : turn!.pause!.devices;
 }

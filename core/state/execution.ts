@@ -46,6 +46,15 @@ export interface Part extends Lease {
   container: number;
 }
 
+/** What matters only for a cell that may share a GPU. */
+export interface Sharing {
+  /** see `CellSubmitted` */
+  repeat: Repeat | undefined;
+  readonly sweep: string | undefined;
+  /** the sessions on its GPU, as a policy's own `giveWay` sorted them when the cell started */
+  givingWay?: readonly number[];
+}
+
 /**
  * The scheduler's record of one submitted cell, from its submission to its reply. Plain data. After
  * the reply, the object is reused for another cell.
@@ -144,20 +153,13 @@ export interface Execution extends Lease {
    * that was taken over from an earlier scheduler.
    */
   turn: Turn | undefined;
-  /** false if the cell must have its GPUs to itself; see `sharesGpu` */
-  mayShare: boolean;
+  /** undefined if the cell must have its GPUs to itself; see `sharesGpu` */
+  sharing: Sharing | undefined;
   /** set while the cell shares the GPU `sharedDevice`: the memory with which it started there */
   claim: MemoryClaim | undefined;
-  /** the sessions on that GPU, as a policy's own `giveWay` sorted them when the cell started */
-  givingWay?: readonly number[];
   /** why the planner last let the cell wait; undefined once it has had a plan */
   wait: Wait | undefined;
-  /** a cell that faces a long wait is not planned again before this time */
-  retryAt: number;
   nomination: Nomination | undefined;
-  /** see `CellSubmitted` */
-  repeat: Repeat | undefined;
-  sweep: string | undefined;
 }
 
 /**
@@ -220,13 +222,10 @@ function newExecution(slot: number): Execution {
     parts: undefined,
     job: undefined,
     turn: undefined,
-    mayShare: false,
+    sharing: undefined,
     claim: undefined,
     wait: undefined,
-    retryAt: 0,
     nomination: undefined,
-    repeat: undefined,
-    sweep: undefined,
     devices: 0,
     sharedDevice: -1,
   };
@@ -287,9 +286,7 @@ export function allocateExecution(table: ExecutionTable): Execution {
   execution.job = undefined;
   execution.turn = undefined;
   execution.wait = undefined;
-  execution.retryAt = 0;
-  execution.repeat = undefined;
-  execution.sweep = undefined;
+  execution.sharing = undefined;
   return execution;
 }
 
@@ -331,7 +328,7 @@ export function isDeferred({ wait }: Execution): boolean {
 /** Total time, in ms, for which the cell has been paused during its current run. */
 export function stoodStillMs({ turn }: Execution, now: number): number {
   if (turn === undefined) return 0;
-  return turn.suspendedMs + (turn.stoppedAt === -1 ? 0 : now - turn.stoppedAt);
+  return turn.suspendedMs + (turn.pause === undefined ? 0 : now - turn.pause.since);
 }
 
 export function holdsGpus({ state, need }: Execution): boolean {

@@ -31,6 +31,7 @@ export type Wait =
   | {
       readonly kind: 'wait';
       readonly reason: 'memory';
+      readonly plannedAt: number;
       /** bit set of the GPUs on which freed memory would help */
       readonly gpus: number;
       /** when, and on which host, the wait ends by itself */

@@ -27,6 +27,31 @@ export interface Share {
 /** Why a waiting cell comes before others, the strongest reason first. */
 export const URGENCY = { interrupted: 0, starved: 1, fresh: 2, none: 3, background: 4 } as const;
 
+/** A cell's hold on its GPUs, from its start or resumption until it gives them back. */
+export interface TimeSlice {
+  /** when the cell last got its GPUs */
+  readonly since: number;
+  /** thousandths of a GPU that this cell now adds to its user's usage, `Share.charged` */
+  charged: number;
+  /**
+   * End of the time slice that was charged in advance to the user's allowance for jumping the queue
+   * (`Share.early`); -1 for none. A cell that stops sooner is refunded the rest.
+   */
+  earlyUntil: number;
+  /**
+   * time before which the cell is not suspended, because it got its GPUs only after a very long
+   * wait or in order to handle an interrupt
+   */
+  protectedUntil: number;
+}
+
+/** A stop of a cell's code, from the request to suspend it until its host reports that it runs. */
+export interface Pause {
+  readonly since: number;
+  /** bit set of the GPUs that the cell needs in order to resume; 0 while it still has them */
+  readonly devices: number;
+}
+
 /** An execution's state for fair sharing and suspension. Plain data. */
 export interface Turn {
   isBackground: boolean;
@@ -42,35 +67,21 @@ export interface Turn {
    * the user's recent GPU usage divided by the user's weight; cells with lower values come first
    */
   standing: number;
-  /** thousandths of a GPU that this cell now adds to its user's usage, `Share.charged` */
-  charged: number;
-  /**
-   * End of the time slice that was charged in advance to the user's allowance for jumping the queue
-   * (`Share.early`); -1 for none. A cell that stops sooner is refunded the rest.
-   */
-  earlyUntil: number;
-  /** when the cell last got its GPUs */
-  runsSince: number;
-  /** when the scheduler asked the host to suspend the cell; -1 while the cell's code runs */
-  stoppedAt: number;
+  /** set while the cell has its GPUs */
+  slice: TimeSlice | undefined;
+  /** set while the cell's code stands still */
+  pause: Pause | undefined;
   /** total length of the cell's earlier suspensions */
   suspendedMs: number;
   /** total time spent moving the cell's GPU memory to host memory and back, for suspensions */
   overheadMs: number;
   /** the cell's GPU memory without CUDA contexts, as last reported by its host */
   usedMb: number;
-  /** bit set of the GPUs that the suspended cell held, and needs again in order to resume */
-  devices: number;
   /**
    * The cell is neither suspended nor resumed before this time. Set when its host refuses a
    * suspension, and when a restarted scheduler takes over the suspended cell.
    */
   refusedUntil: number;
-  /**
-   * time before which the cell is not suspended, because it got its GPUs only after a very long
-   * wait or in order to handle an interrupt
-   */
-  protectedUntil: number;
   /**
    * Progress of a user's interrupt, which a paused process cannot handle. `waits`: the first
    * interrupt, which resumes the cell with top urgency. `served`: the cell has resumed.
@@ -91,16 +102,12 @@ export function newTurn(isBackground: boolean, isJob = false): Turn {
     urgency: URGENCY.none,
     priority: 0,
     standing: 0,
-    charged: 0,
-    earlyUntil: -1,
-    runsSince: 0,
-    stoppedAt: -1,
+    slice: undefined,
+    pause: undefined,
     suspendedMs: 0,
     overheadMs: 0,
     usedMb: 0,
-    devices: 0,
     refusedUntil: 0,
-    protectedUntil: 0,
     interrupt: 'none',
   };
   if (isJob) turn.isJob = true;

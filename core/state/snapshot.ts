@@ -1,12 +1,12 @@
 import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
-import { type Execution, isUnderWay } from './execution.ts';
+import { type Execution, isUnderWay, type Sharing } from './execution.ts';
 import type { TrackedProcess } from './gpu.ts';
 import type { Host } from './host.ts';
 import type { Marks } from './marks.ts';
 import type { Session } from './session.ts';
-import type { Share } from './share.ts';
+import type { Share, TimeSlice, Turn } from './share.ts';
 import type { PoolEstimate, Scaling, State } from './state.ts';
 import type { Totals } from './totals.ts';
 
@@ -171,8 +171,7 @@ function upgradeFrom2({ hosts, sessions, executions, totals }: Snapshot): void {
 type Keeper = TrackedProcess & Record<'isKnown' | 'isParked' | 'isStuck' | 'hasEnded', boolean>;
 
 function upgradeFrom3({ hosts, executions }: Snapshot): void {
-  for (const execution of executions.slots)
-    Object.assign(execution, { mayShare: false, slowedMs: 0 });
+  for (const execution of executions.slots) Object.assign(execution, { slowedMs: 0 });
   for (const host of hosts as readonly (Host & { keepers?: Keeper[] })[]) {
     Object.assign(host, { gpus: [], reviewAt: -1, processes: host.keepers!.map(processOfKeeper) });
     delete host.keepers;
@@ -191,16 +190,32 @@ function processOfKeeper({
   return { ...rest, state: isStuck ? 'stuck' : 'resident' };
 }
 
+/** An execution and its `turn` as version 5 stored them. */
+type FlatExecution = Execution &
+  Sharing & { mayShare?: boolean; deferredAt?: number; nextTry?: object; turn?: FlatTurn };
+type FlatTurn = Turn &
+  Omit<TimeSlice, 'since'> &
+  Record<'runsSince' | 'stoppedAt' | 'devices', number>;
+
 /** Drops the reservations of fair sharing, which held no plan. Waiting cells preempt again. */
 function upgradeFrom5(snapshot: Snapshot): void {
   const { hosts, executions, turns } = snapshot;
   for (const gpu of hosts.flatMap(({ gpus }) => gpus)) Reflect.deleteProperty(gpu, 'reservedFor');
-  for (const execution of executions.slots) {
-    execution.retryAt = 0;
-    for (const field of ['deferredAt', 'nextTry']) Reflect.deleteProperty(execution, field);
-  }
+  const slots = (executions.slots as FlatExecution[]).map(groupedExecution);
+  Object.assign(executions, { slots });
   if (turns === undefined) return;
   for (const host of hosts) host.reservedFor = -1;
-  for (const { reserved } of executions.slots) reserved.length = 0;
+  for (const { reserved } of slots) reserved.length = 0;
   Object.assign(snapshot, { reservations: 0 });
+}
+
+function groupedExecution(flat: FlatExecution): Execution {
+  const { mayShare, repeat, sweep, givingWay, deferredAt: _at, nextTry: _try, ...execution } = flat;
+  if (mayShare) execution.sharing = { repeat, sweep, ...(givingWay && { givingWay }) };
+  if (flat.turn === undefined) return execution;
+  const { runsSince, charged, earlyUntil, protectedUntil, stoppedAt, devices, ...turn } = flat.turn;
+  if (flat.state === 'running' || flat.state === 'suspending')
+    turn.slice = { since: runsSince, charged, earlyUntil, protectedUntil };
+  if (stoppedAt !== -1) turn.pause = { since: stoppedAt, devices };
+  return { ...execution, turn };
 }

@@ -36,7 +36,7 @@ export function executionOf(loop: CoreLoop, { execution, ticket }: Cell): Execut
 /** Whether the cell is suspended, or is being suspended or resumed. */
 export function isSuspended(loop: CoreLoop, cell: Cell | undefined): boolean {
   const turn = cell && executionOf(loop, cell)?.turn;
-  return turn !== undefined && turn.stoppedAt !== -1;
+  return turn?.pause !== undefined;
 }
 
 /** A reported cell's start time on the scheduler's clock, or now if the log has no start time. */

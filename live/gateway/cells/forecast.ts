@@ -129,7 +129,7 @@ function* turnsAhead(real: Core, now: number, shown: Turns): Generator<void, Tur
  */
 function hostAnswer({ state: { executions, now: at, keepsGpus } }: Core): Event | undefined {
   for (const { state, turn, slot: execution, ticket } of executions.slots) {
-    if (turn === undefined || turn.stoppedAt === -1) continue;
+    if (turn?.pause === undefined) continue;
     const usedMb = keepsGpus || turn.usedMb > 0 ? turn.usedMb : undefined;
     if (state === 'suspending') return { kind: 'execution-parked', at, execution, ticket, usedMb };
     if (state === 'running') return { kind: 'execution-resumed', at, execution, ticket };

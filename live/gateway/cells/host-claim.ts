@@ -10,6 +10,8 @@ export function claimForHost(
   kernels: { bySession(session: number): { readonly id: string } | undefined },
 ): MemoryClaim | undefined {
   if (cell?.claim === undefined || policy === POLICIES[policy.name]) return cell?.claim;
-  const givingWay = cell.givingWay?.flatMap((session) => kernels.bySession(session)?.id ?? []);
+  const givingWay = cell.sharing?.givingWay?.flatMap(
+    (session) => kernels.bySession(session)?.id ?? [],
+  );
   return { ...cell.claim, measuresLoad: true, ...(givingWay && { givingWay }) };
 }

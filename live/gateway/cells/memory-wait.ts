@@ -18,7 +18,7 @@ import type { Hosts } from '../hosts/hosts.ts';
 
 /** Why a job waits for its user's other jobs, whatever memory is free; otherwise ''. */
 export function sweepWait(state: State, job: Execution): string {
-  if (job.sweep === undefined || !sharesGpu(state, job)) return '';
+  if (job.sharing?.sweep === undefined || !sharesGpu(state, job)) return '';
   const turns = candidatesOfCell(state, job)
     .filter(({ host, gpu }) => isShareable(host.gpus[gpu]) && canShare(host, gpu))
     .map(({ host, gpu }) => sweepReadyAt(state, job, host, gpu));
@@ -56,9 +56,9 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
 /** Explains a need that is larger than the memory which the notebook holds now. */
 function originOf(state: State, { proc }: Candidate, cell: Execution): string {
   if (cell.state === 'suspended') return '';
-  if (cell.repeat === 'keeps-lacking-memory')
+  if (cell.sharing?.repeat === 'keeps-lacking-memory')
     return ' It gets a whole GPU, because it has run out of memory twice. Changed code does not wait for that.';
-  if (cell.sweep !== undefined && sweepMb(state, cell) > 0)
+  if (cell.sharing?.sweep !== undefined && sweepMb(state, cell) > 0)
     return ' That is what a running job of the same program holds.';
   const isOwed =
     hasCuda(proc) && (state.sessions[cell.session]!.gpuUse?.neededMb ?? 0) > proc.keptMb;

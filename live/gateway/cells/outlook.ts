@@ -71,7 +71,7 @@ function whyNotYet(state: State, execution: Execution, outranked: readonly Execu
   );
   if (willing.length === 0) return 'The host has no room to park the running cells.';
   const later = willing.filter((each) => verdictOn(state, each, execution) === 'later');
-  if (later.some(({ turn }) => state.now - turn!.runsSince < state.config.timeSliceMs))
+  if (later.some(({ turn }) => state.now - turn!.slice!.since < state.config.timeSliceMs))
     return 'A running cell may finish its time slice first.';
   if (later.length > 0) return 'A running cell is slow to suspend, so it gets a longer time slice.';
   if (willing.some((each) => each.state === 'suspending'))

@@ -53,7 +53,7 @@ export class SuspensionNotices {
     const { loop, forecast } = this.#options;
     const execution = executionOf(loop, cell);
     const turn = execution?.turn;
-    if (execution === undefined || turn === undefined || turn.stoppedAt === -1) return [];
+    if (execution === undefined || turn?.pause === undefined) return [];
     const ms = loop.now() - suspendedSince(cell, execution);
     const since = isLeasedLate(execution)
       ? `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`
@@ -80,7 +80,7 @@ export class SuspensionNotices {
     if (suspensions === 0 || turn === undefined || state === 'suspending') return;
     const now = this.#options.loop.now();
     const told = this.#told.get(cell);
-    if (turn.stoppedAt === -1) {
+    if (turn.pause === undefined) {
       if (told === undefined || told.resumedAt !== undefined) return;
       this.#told.set(cell, { ...told, resumedAt: now });
       this.#send(kernel, cell, told.id, resumedText(kernel, cell, execution, now), true);
@@ -134,7 +134,7 @@ export class SuspensionNotices {
  */
 function suspendedSince({ beforeAdoption }: Cell, { turn }: Execution): number {
   const isFirst = turn!.suspendedMs === 0;
-  return turn!.stoppedAt - (isFirst ? (beforeAdoption?.suspensionMs ?? 0) : 0);
+  return turn!.pause!.since - (isFirst ? (beforeAdoption?.suspensionMs ?? 0) : 0);
 }
 
 function resumedText(kernel: LiveKernel, cell: Cell, execution: Execution, now: number): string {

@@ -79,7 +79,7 @@ export class Suspensions {
     if (execution !== undefined) this.#options.suspensionNotices.update(kernel, cell, execution);
     if (this.#asked.has(cell)) return;
     const state = execution?.state;
-    const isStopped = (execution?.turn?.stoppedAt ?? -1) !== -1;
+    const isStopped = execution?.turn?.pause !== undefined;
     if (state === 'suspending') this.#suspend(kernel, cell, this.#maxMb.get(cell) ?? 0);
     else if (state !== 'suspended' && (isStopped || isSuspended)) this.#resume(kernel, cell);
     else if (state === 'suspended' && isSuspended === false)
