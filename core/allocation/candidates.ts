@@ -2,7 +2,6 @@ import { blocksDrain } from '../gpus/own-gpu.ts';
 import { isOffGpu, newProcess } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
-import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import {
   devicesIn,
   hasCuda,
@@ -10,9 +9,11 @@ import {
   processIn,
   type TrackedProcess,
 } from '../state/gpu.ts';
+import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import { canShare, devicesOf, type Host } from '../state/host.ts';
 import { reservedAgainst } from '../state/nominations.ts';
-import { gpuUseOf, type Session, isAvailable } from '../state/session.ts';
+import type { Plan } from '../state/plan.ts';
+import { gpuUseOf, isAvailable, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /** Lists the GPUs that a notebook could use, and what runs on them. */
@@ -117,4 +118,14 @@ export function longCellsOn(state: State, host: Host, gpu: number): number {
   const isLong = (cell: Execution): boolean =>
     expectedMs(state, cell) >= LONG_CELL_MS && !isOffGpu(state, cell);
   return cellsOn(state, host, gpu).filter(isLong).length;
+}
+
+export function isPlaceOf(plan: Plan, { host, replica, gpu, isMove }: Candidate): boolean {
+  if (host.id !== plan.host || replica !== plan.replica) return false;
+  return plan.claim ? 1 << gpu === plan.devices : gpu === -1 && isMove === plan.isMove;
+}
+
+/** A cell waits for a replica's process to restart, which is faster than starting another one. */
+export function mayMigrate({ policy }: State, { replicas }: Session): boolean {
+  return policy.migrates === true && replicas.every(({ state }) => state !== 'recovering');
 }

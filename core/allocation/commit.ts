@@ -1,6 +1,3 @@
-import { type Handover, planHandover, type Step } from './handover.ts';
-import { gpuHostOf, displaced } from './host-view.ts';
-import { chooseGpus, gpusHeldFor } from './whole-gpus.ts';
 import type { GpuPlan } from '../effects.ts';
 import { occupies } from '../gpus/booking.ts';
 import { gpusFor } from '../gpus/choice.ts';
@@ -14,6 +11,9 @@ import { markHost, markSharedGpus } from '../state/marks.ts';
 import type { Plan } from '../state/plan.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import { type Handover, planHandover, type Step } from './handover.ts';
+import { displaced, gpuHostOf } from './host-view.ts';
+import { chooseGpus, gpusHeldFor } from './whole-gpus.ts';
 
 /** Carries out the planner's decisions in the scheduler's state. */
 
@@ -35,7 +35,7 @@ export function commit(state: State, cell: Execution, plan: Plan): void {
   state.memory.started?.(gpuUseOf(session));
 }
 
-/** Frees the GPUs that count as allocated to the container's process, so that its cell gets them. */
+/** Frees the GPUs that are held for the container's process, so that its cell gets them. */
 function releaseHeldGpus(state: State, host: Host, container: number): void {
   const held = host.heldDevices === 0 ? 0 : gpusHeldFor(host, processIn(host, container));
   if (held === 0) return;

@@ -1,5 +1,5 @@
 import { askExecutor } from '../asking/choices.ts';
-import { warmGpuMillis } from '../gpus/between-cells.ts';
+import { warmGpuMillis } from '../gpus/costs.ts';
 import { hasRoomFor, shutOut } from '../gpus/own-gpu.ts';
 import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { ratioWith } from '../hosts/subscription.ts';
@@ -8,7 +8,7 @@ import { hasCuda, processIn } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { mustStay } from '../state/must-stay.ts';
 import { fitsIn, ZERO } from '../state/resources.ts';
-import { type Replica, type Session, isAvailable } from '../state/session.ts';
+import { isAvailable, type Replica, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /**
@@ -18,7 +18,7 @@ import type { State } from '../state/state.ts';
  * in serve.ts).
  */
 
-/** Whether the replica can run the cell on whole GPUs now. `host` may be a trial copy of its host. */
+/** Whether the replica can run the cell on whole GPUs now. `host` may be a trial copy. */
 export function canLead(
   state: State,
   session: Session,

@@ -1,15 +1,15 @@
-import { displacedBy } from './evict.ts';
-import type { GpuHost } from './handover.ts';
 import { parkedBudgetMb } from '../gpus/parking.ts';
 import { endProcess, processWith } from '../gpus/processes.ts';
 import { assignHeldGpus, mayHold } from '../gpus/stuck.ts';
 import { orderOf } from '../gpus/views.ts';
 import type { Execution } from '../state/execution.ts';
-import { type TrackedProcess, processIn, hasCuda } from '../state/gpu.ts';
-import { type Host, releaseOn, countBits } from '../state/host.ts';
+import { hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { type Host, releaseOn, setHeldDevices } from '../state/host.ts';
 import { SHARED_GPU } from '../state/ledger.ts';
 import { copyVector } from '../state/resources.ts';
 import type { State } from '../state/state.ts';
+import { displacedBy } from './evict.ts';
+import type { GpuHost } from './handover.ts';
 
 /** The host as `planHandover` needs it. */
 export function gpuHostOf(
@@ -42,12 +42,25 @@ export function displaced(
 
 /**
  * A copy of the host as it would be once the running cells `victims` are suspended. It shares the
- * records of the processes that this does not change.
+ * records of the processes that this does not change. `updatesHeld` also does the work of
+ * `holdGpus`, since parked victims may leave other processes no way out.
  */
-export function hostWithout(state: State, host: Host, victims: readonly Execution[]): Host {
-  const trial = copyHost(host);
+export function hostWithout(
+  state: State,
+  host: Host,
+  victims: readonly Execution[],
+  updatesHeld: boolean,
+): Host {
+  const trial: Host = {
+    ...host,
+    idle: copyVector(host.idle),
+    allocated: copyVector(host.allocated),
+    sharedMillis: [...host.sharedMillis],
+    gpus: host.gpus.map((gpu) => ({ ...gpu })),
+    processes: [...host.processes],
+  };
   const copyOf = (proc: TrackedProcess): TrackedProcess =>
-    (trial.processes[trial.processes.indexOf(proc)] = copyProcess(proc));
+    (trial.processes[trial.processes.indexOf(proc)] = processWith(proc, {}));
   for (const { need, devices, sharedDevice, claim, container } of victims) {
     if (claim === undefined) releaseOn(trial, need, { devices, sharedDevice }, true);
     else if (--trial.gpus[sharedDevice]!.cells === 0)
@@ -63,30 +76,8 @@ export function hostWithout(state: State, host: Host, victims: readonly Executio
     for (const each of displaced(state, trial, proc) ?? []) endProcess(copyOf(each), 'ended');
     proc.state = 'parked';
   }
+  if (!updatesHeld || !mayHold(trial)) return trial;
+  trial.processes.forEach(copyOf);
+  setHeldDevices(trial, assignHeldGpus(state, trial));
   return trial;
-}
-
-/** As `holdGpus`, for a copy from `hostWithout`: its parked victims may leave others no way out. */
-export function holdGpusOfCopy(state: State, trial: Host): void {
-  if (!mayHold(trial)) return;
-  trial.processes.splice(0, Infinity, ...trial.processes.map(copyProcess));
-  const held = assignHeldGpus(state, trial);
-  trial.idle.gpuMillis -= 1000 * (countBits(held) - countBits(trial.heldDevices));
-  trial.freeDevices = (trial.freeDevices | trial.heldDevices) & ~held & ~trial.excludedDevices;
-  trial.heldDevices = held;
-}
-
-function copyHost(host: Host): Host {
-  return {
-    ...host,
-    idle: copyVector(host.idle),
-    allocated: copyVector(host.allocated),
-    sharedMillis: [...host.sharedMillis],
-    gpus: host.gpus.map((gpu) => ({ ...gpu })),
-    processes: [...host.processes],
-  };
-}
-
-function copyProcess(proc: TrackedProcess): TrackedProcess {
-  return processWith(proc, {});
 }

@@ -6,7 +6,7 @@ import {
   occupies,
   withMarginMb,
 } from '../gpus/booking.ts';
-import { loadEstimateMs } from '../gpus/own-gpu.ts';
+import { loadEstimateMs } from '../gpus/costs.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';

@@ -1,43 +1,27 @@
-import { type Candidate, cellsOn, claimOf, expectedMs, isOpenTo } from './candidates.ts';
-import { moveMs, unsavedMs } from './costs.ts';
-import { type Handover, planHandover, type Step } from './handover.ts';
-import { gpuHostOf } from './host-view.ts';
-import { sweepReadyAt } from './sweeps.ts';
-import { evictionAt, waitingSince, overflowAt } from './thrashing.ts';
-import { contextMbOf, occupies, occupiedMb } from '../gpus/booking.ts';
+import { contextMbOf, occupiedMb, occupies } from '../gpus/booking.ts';
+import { moveMs, unsavedMs } from '../gpus/costs.ts';
 import { isOffGpu } from '../gpus/processes.ts';
-import { LONG_CELL_MS } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
 import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
-import { gpuUseOf } from '../state/session.ts';
+import type { Plan } from '../state/plan.ts';
 import type { State } from '../state/state.ts';
+import { type Candidate, cellsOn, claimOf, expectedMs, isOpenTo } from './candidates.ts';
+import { type Handover, planHandover, type Step } from './handover.ts';
+import { gpuHostOf } from './host-view.ts';
+import { sweepReadyAt } from './sweeps.ts';
+import { evictionAt, overflowAt, waitingSince } from './thrashing.ts';
 
 /** Finds the GPUs on which a cell can start beside others, and when. */
 
 /** A GPU that has room for a cell. */
 export interface Offer {
   readonly candidate: Candidate;
-  readonly claim: MemoryClaim;
   /** the cell should wait until then, because the GPU may soon be had more cheaply */
   readonly readyAt: number;
-  /** the steps of the handover; none for an offer that is not planned yet */
-  readonly steps: readonly Step<TrackedProcess>[];
-  /** see `Plan` */
-  readonly isOverflow: boolean;
-}
-
-/**
- * Whether a notebook with long cells loses less by moving to an idle GPU than by sharing this one.
- */
-export function isWorthLeaving(state: State, cell: Execution, candidate: Candidate): boolean {
-  const session = state.sessions[cell.session]!;
-  if (session.stays !== undefined) return false;
-  const { usualRunMs } = gpuUseOf(session);
-  return (
-    usualRunMs >= LONG_CELL_MS &&
-    Math.min(usualRunMs, busyMs(state, candidate)) > leavingMs(state, candidate)
-  );
+  /** undefined for a GPU that the cell may not use yet, where no evictions are planned */
+  readonly plan?: Plan;
+  readonly steps?: readonly Step<TrackedProcess>[];
 }
 
 /** The time to save the candidate's process, and to load it on another GPU. */
@@ -63,16 +47,12 @@ export function busyMs(state: State, { host, gpu }: Candidate): number {
   return Math.max(0, ...cells.map((each) => expectedMs(state, each)));
 }
 
-export function offersAt(state: State, cell: Execution, candidates: readonly Candidate[]): Offer[] {
-  return candidates.flatMap((candidate) => offerAt(state, cell, candidate) ?? []);
-}
-
 /** What the cell gets on this GPU, and when. Undefined if the GPU has no room. */
 export function offerAt(state: State, cell: Execution, candidate: Candidate): Offer | undefined {
   if (!isOpenTo(state, cell, candidate)) return undefined;
   const { host, proc, gpu } = candidate;
   const admittedAt = overflowAt(state, cell, candidate);
-  if (admittedAt !== undefined && admittedAt > state.now) return laterOffer(candidate, admittedAt);
+  if (admittedAt !== undefined && admittedAt > state.now) return { candidate, readyAt: admittedAt };
   const claim = claimOf(state, cell, candidate);
   if (isFullOfCells(host, gpu, claim)) return undefined;
   const handover = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
@@ -84,13 +64,14 @@ export function offerAt(state: State, cell: Execution, candidate: Candidate): Of
   );
   if (readyAt === Infinity) return undefined;
   const pushesOut = !hasCuda(proc) && steps.some(({ kind, of }) => kind === 'end' && of !== proc);
-  return {
-    candidate,
-    claim: outlasting(state, candidate, claim, handover),
-    steps,
-    isOverflow: admittedAt !== undefined || pushesOut,
-    readyAt,
-  };
+  const promise = outlasting(state, candidate, claim, handover);
+  const plan = sharedPlan(candidate, promise, admittedAt !== undefined || pushesOut);
+  return { candidate, readyAt, plan, steps };
+}
+
+export function sharedPlan(candidate: Candidate, claim: MemoryClaim, isOverflow = false): Plan {
+  const { host, replica, gpu, isMove } = candidate;
+  return { kind: 'plan', host: host.id, replica, devices: 1 << gpu, isMove, claim, isOverflow };
 }
 
 /**
@@ -107,12 +88,6 @@ function outlasting(
   if (claim.forMs === undefined || ended.length === 0) return claim;
   const savingMs = Math.max(...ended.map(({ of }) => unsavedMs(state, host, of, state.now)));
   return { needMb: claim.needMb, spareMb: claim.spareMb, forMs: claim.forMs + savingMs };
-}
-
-/** Offers a cell a GPU that it may not use before `readyAt`, so no evictions are planned yet. */
-export function laterOffer(candidate: Candidate, readyAt: number): Offer {
-  const claim = { needMb: 0, spareMb: 0 };
-  return { candidate, claim, steps: [], isOverflow: false, readyAt };
 }
 
 /** Whether nothing is known of a cell's memory, except that it needs a CUDA context. */

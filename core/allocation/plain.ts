@@ -6,7 +6,7 @@ import { processIn } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, isOpenTo, sizeMb } from './candidates.ts';
-import type { Offer } from './offers.ts';
+import { type Offer, sharedPlan } from './offers.ts';
 
 /**
  * The GPU that a person picks where nothing schedules: the process's own, or for a new process the
@@ -26,15 +26,8 @@ export function plainOffer(
   const usable =
     homes.length > 0 ? homes : candidates.filter((each) => each.isMove && isUsable(each));
   const candidate = minBy(usable, (each) => [-freeMb(each), each.host.gpus[each.gpu]!.cells]);
-  return (
-    candidate && {
-      candidate,
-      claim: { needMb, spareMb: 0 },
-      readyAt: state.now,
-      steps: [],
-      isOverflow: false,
-    }
-  );
+  if (candidate === undefined) return undefined;
+  return { candidate, readyAt: state.now, plan: sharedPlan(candidate, { needMb, spareMb: 0 }) };
 }
 
 /**

@@ -1,19 +1,22 @@
-import { candidatesOfCell, type Candidate } from './candidates.ts';
-import { hostWithout, holdGpusOfCopy } from './host-view.ts';
-import { planSharedGpu, planSharedGpuAt, sharedGpuFits } from './shared-gpus.ts';
+import { sharesGpu } from '../gpus/choice.ts';
+import type { Execution } from '../state/execution.ts';
+import { processIn } from '../state/gpu.ts';
+import { canShare } from '../state/host.ts';
+import { type Plan, WAIT, type Wait } from '../state/plan.ts';
+import { isUsable } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import { type Candidate, candidatesOfCell } from './candidates.ts';
+import { planHandover } from './handover.ts';
+import { gpuHostOf, hostWithout } from './host-view.ts';
+import { offerAt } from './offers.ts';
+import { planSharedGpu } from './shared-gpus.ts';
 import {
+  isOpen,
   planWholeGpus,
   planWholeGpusAt,
   wholeCandidates,
   wholeGpusFit,
-  isOpen,
 } from './whole-gpus.ts';
-import { sharesGpu } from '../gpus/choice.ts';
-import type { Execution } from '../state/execution.ts';
-import { processIn } from '../state/gpu.ts';
-import { type Plan, WAIT, type Wait } from '../state/plan.ts';
-import { isUsable } from '../state/session.ts';
-import type { State } from '../state/state.ts';
 
 /** Decides where a waiting cell can run. Nothing here changes the state or sets a timer. */
 
@@ -23,54 +26,35 @@ export function planFor(state: State, cell: Execution): Plan | Wait {
   return candidates?.length ? planSharedGpu(state, cell, candidates) : planWholeGpus(state, cell);
 }
 
-/** The places that `planFor` chooses among. */
+/** The places that `planFor` chooses among, on the hosts that take new work. */
 export function candidatesFor(state: State, cell: Execution): Candidate[] {
-  if (
-    cell.state === 'suspended' ? !mayResume(state, cell) : !isUsable(state.sessions[cell.session]!)
-  )
-    return [];
-  const candidates = sharesGpu(state, cell) ? candidatesOfCell(state, cell) : [];
-  return candidates.length > 0 ? candidates : wholeCandidates(state, cell);
+  const isSuspended = cell.state === 'suspended';
+  if (isSuspended ? !mayResume(state, cell) : !isUsable(state.sessions[cell.session]!)) return [];
+  const shared = sharesGpu(state, cell) ? candidatesOfCell(state, cell) : [];
+  const all = shared.length > 0 ? shared : wholeCandidates(state, cell);
+  return all.filter(({ host }) => isOpen(host));
 }
 
 /** The plan for one place, as if the running cells `without` had been suspended. */
 export function planAt(
   state: State,
   cell: Execution,
-  candidate: Candidate,
+  place: Candidate,
   without: readonly Execution[],
 ): Plan | undefined {
-  const host = hostWithout(state, candidate.host, without);
-  if (candidate.gpu === -1) holdGpusOfCopy(state, host);
-  const trial = {
-    ...candidate,
-    host,
-    proc: processIn(host, candidate.proc.container) ?? candidate.proc,
-  };
-  return (candidate.gpu === -1 ? planWholeGpusAt : planSharedGpuAt)(state, cell, trial);
+  const host = hostWithout(state, place.host, without, place.gpu === -1);
+  const trial = { ...place, host, proc: processIn(host, place.proc.container) ?? place.proc };
+  if (place.gpu === -1) return planWholeGpusAt(state, cell, trial);
+  const offer = offerAt(state, cell, trial);
+  return offer !== undefined && offer.readyAt <= state.now ? offer.plan : undefined;
 }
 
-/** The place of a stored plan; undefined if the cell can no longer run there, as after a fault. */
-export function placeOf(state: State, cell: Execution, plan: Plan): Candidate | undefined {
-  return candidatesFor(state, cell).find(
-    ({ host, replica, gpu, isMove }) =>
-      host.id === plan.host &&
-      replica === plan.replica &&
-      (isOpen(host) || (cell.state === 'suspended' && !host.isSuspect)) &&
-      (plan.claim === undefined ? gpu === -1 && isMove === plan.isMove : 1 << gpu === plan.devices),
-  );
-}
-
-/** Whether a stored plan still fits. Nothing is decided again: no patience, policy or rank counts. */
-export function hasCapacity(
-  state: State,
-  cell: Execution,
-  place: Candidate,
-  { claim, devices }: Plan,
-): boolean {
-  return claim === undefined
-    ? wholeGpusFit(state, cell, place, devices)
-    : sharedGpuFits(state, place, claim);
+/** Whether a stored plan still fits. The policy and the cell's rank are not asked again. */
+export function hasCapacity(state: State, cell: Execution, place: Candidate, plan: Plan): boolean {
+  if (plan.claim === undefined) return wholeGpusFit(state, cell, place, plan.devices);
+  const { host, gpu, proc } = place;
+  const { blockers } = planHandover(gpuHostOf(state, host), proc, [gpu], plan.claim);
+  return canShare(host, gpu) && blockers.length === 0;
 }
 
 /** A suspended cell also resumes on a host that is being drained. */

@@ -1,19 +1,20 @@
-import type { Candidate } from './candidates.ts';
-import { reachable } from './offers.ts';
-import { planAt } from './plan.ts';
-import { boundGpus, isOpen, awaitsLastExecutor } from './whole-gpus.ts';
 import { priorityOf, standingOf } from '../fair-share/ranks.ts';
-import { verdictFor, givesWayAtOnce, type Consent, servedMs } from '../fair-share/time-slices.ts';
+import { type Consent, givesWayAtOnce, servedMs, verdictFor } from '../fair-share/time-slices.ts';
 import { awaitedGpus } from '../gpus/choice.ts';
 import { roomToSuspendMb } from '../gpus/parking.ts';
 import { minBy } from '../min-by.ts';
-import { holdsGpus, type Execution } from '../state/execution.ts';
+import { type Execution, holdsGpus } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
+import { ANY_GPU } from '../state/gpu-types.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
 import { reservedAgainst } from '../state/nominations.ts';
 import type { Plan } from '../state/plan.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
+import type { Candidate } from './candidates.ts';
+import { reachable } from './offers.ts';
+import { planAt } from './plan.ts';
+import { awaitsLastExecutor, boundGpus } from './whole-gpus.ts';
 
 /** Finds the fewest running cells whose suspension gives a waiting cell a plan. Changes nothing. */
 
@@ -29,7 +30,7 @@ export interface Preemption {
 /** Index of the victims' estimated loss of time in the list that `costOf` returns. */
 const HARM = 2;
 
-/** The cheapest preemption in any of the places. `consent` is the weakest verdict that is of use. */
+/** The cheapest preemption in any place. `consent` is the weakest verdict that is of use. */
 export function findPreemption(
   state: State,
   cell: Execution,
@@ -50,21 +51,17 @@ export function findPreemption(
 
 /** Leaves out the places that are reserved, and those to which the cell would not move yet. */
 function worthTrying(state: State, cell: Execution, places: readonly Candidate[]): Candidate[] {
-  if (places[0]?.gpu !== -1) {
-    return reachable(state, cell, places).filter(
-      (place) =>
-        isOpen(place.host) && (reservedAgainst(state, place.host, cell) & (1 << place.gpu)) === 0,
-    );
-  }
-  const { lastReplica } = state.sessions[cell.session]!;
-  const staysHome = cell.state !== 'suspended' && awaitsLastExecutor(state, cell);
-  // Two cells that gather whole GPUs on one host could deadlock.
-  return places.filter(
-    ({ host, replica, isMove }) =>
-      isOpen(host) &&
-      (!staysHome || (replica === lastReplica && !isMove)) &&
-      reservedAgainst(state, host, cell) === 0,
-  );
+  // Two cells that gather whole GPUs on one host could deadlock, so any reservation closes it.
+  const isFree = (place: Candidate): boolean =>
+    (reservedAgainst(state, place.host, cell) & gpuBits(place)) === 0;
+  if (places[0]?.gpu !== -1) return reachable(state, cell, places).filter(isFree);
+  if (cell.state === 'suspended' || !awaitsLastExecutor(state, cell)) return places.filter(isFree);
+  return places.filter((each) => effortAt(state, cell, each) === 0 && isFree(each));
+}
+
+/** The GPUs of the place's host on which the cell could run, as a bit set. */
+function gpuBits({ gpu }: Candidate): number {
+  return gpu === -1 ? ANY_GPU : 1 << gpu;
 }
 
 function preemptionAt(
@@ -78,7 +75,7 @@ function preemptionAt(
   const willing: Execution[] = [];
   const due: Execution[] = [];
   for (const each of state.runs!.on(place.host.id)) {
-    if (!holdsGpus(each) || (place.gpu !== -1 && !isOnNeeded(each))) continue;
+    if (!holdsGpus(each) || (devicesOf(each) & gpuBits(place)) === 0) continue;
     const verdict = verdictFor(state, each, cell, consent);
     if (verdict !== 'never') willing.push(each);
     if (verdict === 'now') due.push(each);
@@ -100,12 +97,8 @@ function preemptionAt(
   const isOneForOne = countBits(needed) === 1 && victims.length === 1 && victims[0]!.devices !== 0;
   if (!isDue && isOneForOne && place.gpu === -1) return undefined;
   const planned = (plan.devices || place.host.freeDevices) | needed;
-  return {
-    plan,
-    victims,
-    isDue,
-    gpus: victims.reduce((bits, each) => bits | devicesOf(each), planned),
-  };
+  const gpus = victims.reduce((bits, each) => bits | devicesOf(each), planned);
+  return { plan, victims, isDue, gpus };
 }
 
 /** Takes `cells` in order until the waiting cell has a plan, then spares those that it can. */
@@ -131,9 +124,7 @@ function fewestVictims(
   for (const spared of victims.toReversed()) {
     const others = victims.filter((each) => each !== spared);
     const smaller = planWithout(others);
-    if (smaller === undefined) continue;
-    victims = others;
-    plan = smaller;
+    if (smaller !== undefined) [victims, plan] = [others, smaller];
   }
   return { plan, victims };
 }
@@ -190,8 +181,7 @@ function costOf(
   const harmed = victims.filter((each) => harmOf(state, each) > 0);
   const harm = harmed.reduce((sum, each) => sum + harmOf(state, each), 0);
   const effort = effortAt(state, cell, place);
-  const isAwaited =
-    (awaitedGpus(state, place.host) & (place.gpu === -1 ? -1 : 1 << place.gpu)) !== 0;
+  const isAwaited = (awaitedGpus(state, place.host) & gpuBits(place)) !== 0;
   return [
     Number(!isDue),
     Number(harmed.length > 0),

@@ -1,14 +1,20 @@
-import { type Candidate, candidatesOfCell, longCellsOn } from './candidates.ts';
-import { planHandover } from './handover.ts';
-import { gpuHostOf } from './host-view.ts';
-import { isWorthLeaving, leaveAt, type Offer, offerAt, reachable } from './offers.ts';
-import { plainOffer } from './plain.ts';
-import { chosenOffer, hasBuiltInChoice } from './policy-choice.ts';
+import { minBy } from '../min-by.ts';
+import { LONG_CELL_MS, shared } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, type MemoryClaim } from '../state/gpu.ts';
-import { type Host, canShare } from '../state/host.ts';
+import { hasCuda } from '../state/gpu.ts';
 import { type Plan, WAIT, type Wait } from '../state/plan.ts';
+import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import {
+  type Candidate,
+  candidatesOfCell,
+  isPlaceOf,
+  longCellsOn,
+  mayMigrate,
+} from './candidates.ts';
+import { busyMs, leaveAt, leavingMs, type Offer, offerAt, reachable } from './offers.ts';
+import { plainOffer } from './plain.ts';
+import { policyChoice } from './policy-choice.ts';
 
 /** Plans for a cell that shares a GPU. */
 
@@ -20,59 +26,71 @@ export function planSharedGpu(
   const choose = state.config.gpuSharing === 'plain' ? plainOffer : chosenOffer;
   const offer = choose(state, cell, candidates);
   if (offer === 'wait') return WAIT.policy;
-  if (offer !== undefined && offer.readyAt <= state.now) return planOf(offer);
+  if (offer !== undefined && offer.readyAt <= state.now) return offer.plan!;
   const timer = offer && { host: offer.candidate.host.id, at: offer.readyAt };
   const useful = reachable(state, cell, candidates);
   const gpus = useful.reduce((bits, { gpu }) => bits | (1 << gpu), 0);
   return { kind: 'wait', reason: 'memory', plannedAt: state.now, gpus, timer };
 }
 
-function planOf({ candidate, claim, isOverflow }: Offer): Plan {
-  const { host, replica, gpu, isMove } = candidate;
-  return { kind: 'plan', host: host.id, replica, devices: 1 << gpu, isMove, claim, isOverflow };
-}
-
-export function planSharedGpuAt(
+/**
+ * The GPU offer that the policy chooses for the cell or, if none is ready, the offer that will be
+ * ready first. Undefined if no GPU has room.
+ */
+function chosenOffer(
   state: State,
   cell: Execution,
-  candidate: Candidate,
-): Plan | undefined {
-  const offer = offerAt(state, cell, candidate);
-  return offer !== undefined && offer.readyAt <= state.now ? planOf(offer) : undefined;
+  candidates: readonly Candidate[],
+): Offer | 'wait' | undefined {
+  const offers = offersFor(state, cell, candidates);
+  const ready = offers.filter(({ readyAt }) => readyAt <= state.now);
+  if (ready.length === 0) return minBy(offers, ({ readyAt }) => [readyAt]);
+  if (cell.state === 'suspended' || (ready.length === 1 && hasBuiltInChoice(state)))
+    return ready[0];
+  return policyChoice(state, cell, ready);
 }
 
-export function sharedGpuFits(
-  state: State,
-  { host, gpu, proc }: Candidate,
-  claim: MemoryClaim,
-): boolean {
-  const { blockers } = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
-  return canShare(host, gpu) && blockers.length === 0;
+function hasBuiltInChoice({ policy }: State): boolean {
+  return policy.gpu === undefined || policy.gpu === shared.gpu;
+}
+
+function offersFor(state: State, cell: Execution, candidates: readonly Candidate[]): Offer[] {
+  const homes = candidates.filter(({ isMove }) => !isMove);
+  const offersAt = (some: Candidate[]): Offer[] =>
+    some.flatMap((each) => offerAt(state, cell, each) ?? []);
+  const atHome = offersAt(homes);
+  if (homes.length === candidates.length) return atHome;
+  const session = state.sessions[cell.session]!;
+  const canStay = atHome.some(({ readyAt }) => readyAt <= state.now);
+  // Planning a handover on every GPU is costly, and `shared` never moves for short cells.
+  const wouldStay = hasBuiltInChoice(state) && gpuUseOf(session).usualRunMs < LONG_CELL_MS;
+  if (canStay && (session.stays !== undefined || wouldStay)) return atHome;
+  const moveAt = canStay ? state.now : leaveAt(state, cell, homes);
+  const others = candidates.filter(({ isMove }) => isMove);
+  const moves =
+    moveAt > state.now ? [{ candidate: others[0]!, readyAt: moveAt }] : offersAt(others);
+  return [...atHome, ...moves];
 }
 
 /**
- * From when a cell that shares GPUs would rather have an idle GPU on a host without a replica of its
- * kernel, given the planner's answer. Undefined if never.
+ * When a cell that shares GPUs would rather have an idle GPU on a host without a replica of its
+ * kernel, given the planner's answer. Infinity for never.
  */
-export function migrationTime(
-  state: State,
-  cell: Execution,
-  answer: Plan | Wait,
-): { host: Host; at: number } | undefined {
-  const { pinned, replicas, stays } = state.sessions[cell.session]!;
-  if (!state.policy.migrates || state.up.length <= replicas.length || cell.migrations > 0)
-    return undefined;
-  if (pinned || replicas.some((each) => each.state === 'recovering')) return undefined;
+export function migrationAt(state: State, cell: Execution, answer: Plan | Wait): number {
+  const session = state.sessions[cell.session]!;
+  const hasOtherHost = state.up.length > session.replicas.length && mayMigrate(state, session);
+  const shares = answer.kind === 'plan' ? answer.claim !== undefined : answer.reason === 'memory';
+  if (!hasOtherHost || !shares || cell.migrations > 0 || cell.state === 'suspended')
+    return Infinity;
   const candidates = candidatesOfCell(state, cell);
-  if (candidates.some(({ proc }) => !proc.canRestart)) return undefined;
-  if (answer.kind === 'wait')
-    return { host: candidates[0]!.host, at: leaveAt(state, cell, candidates) };
-  if (stays !== undefined || !hasBuiltInChoice(state)) return undefined;
-  const planned = candidates.find(
-    ({ host, gpu }) => host.id === answer.host && 1 << gpu === answer.devices,
-  )!;
-  const isBusy = hasCuda(planned.proc)
-    ? isWorthLeaving(state, cell, planned)
-    : longCellsOn(state, planned.host, planned.gpu) > 0;
-  return isBusy ? { host: planned.host, at: state.now } : undefined;
+  if (session.pinned || candidates.some(({ proc }) => !proc.canRestart)) return Infinity;
+  if (answer.kind === 'wait') return leaveAt(state, cell, candidates);
+  if (session.stays !== undefined || !hasBuiltInChoice(state)) return Infinity;
+  const home = candidates.find((each) => isPlaceOf(answer, each))!;
+  if (!hasCuda(home.proc))
+    return longCellsOn(state, home.host, home.gpu) > 0 ? state.now : Infinity;
+  // A notebook with long cells may lose less by moving than by sharing.
+  const { usualRunMs } = gpuUseOf(session);
+  const gainMs = usualRunMs < LONG_CELL_MS ? 0 : Math.min(usualRunMs, busyMs(state, home));
+  return gainMs > leavingMs(state, home) ? state.now : Infinity;
 }

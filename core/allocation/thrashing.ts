@@ -1,11 +1,11 @@
 import { roomMb, withMarginMb } from '../gpus/booking.ts';
+import { reloadMs, saversOn, swapMs } from '../gpus/costs.ts';
 import type { Execution } from '../state/execution.ts';
 import { type Crowd, hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, cellsOn, expectedMs } from './candidates.ts';
-import { reloadMs, saversOn, swapMs } from './costs.ts';
 import type { Handover } from './handover.ts';
 import { gpuHostOf } from './host-view.ts';
 

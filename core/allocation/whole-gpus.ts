@@ -1,27 +1,35 @@
-import type { Candidate } from './candidates.ts';
-import { awaitsPinned, chooseExecutor, canLead } from './election.ts';
-import { survey, wayOut } from './evict.ts';
-import { displaced } from './host-view.ts';
-import { awaitedGpus, gpusFor, isSmallGpu, suits, takenGpus, isMovable } from '../gpus/choice.ts';
+import {
+  awaitedGpus,
+  gpusFor,
+  gpusToResume,
+  isMovable,
+  isSmallGpu,
+  suits,
+  takenGpus,
+} from '../gpus/choice.ts';
 import { awaitsOwnGpu, homeOf } from '../gpus/own-gpu.ts';
 import { newProcess } from '../gpus/processes.ts';
 import { admitsMigration, couldHold } from '../hosts/admission.ts';
 import { canBeginMove } from '../kernels/moves.ts';
 import type { Execution } from '../state/execution.ts';
-import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
+import { ANY_GPU, allowedGpus } from '../state/gpu-types.ts';
 import {
   type Allocations,
   countBits,
   devicesAreFree,
-  type Host,
   devicesServe,
+  type Host,
 } from '../state/host.ts';
 import { isReservedAgainst } from '../state/ledger.ts';
 import { type Plan, WAIT, type Wait } from '../state/plan.ts';
 import { copyVector, fitsIn } from '../state/resources.ts';
-import { isAvailable, type Session } from '../state/session.ts';
+import { isAvailable } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import { type Candidate, mayMigrate } from './candidates.ts';
+import { awaitsPinned, canLead, chooseExecutor } from './election.ts';
+import { survey, wayOut } from './evict.ts';
+import { displaced } from './host-view.ts';
 
 /** Plans for a cell that gets its GPUs to itself. */
 
@@ -72,10 +80,8 @@ export function wholeCandidates(state: State, cell: Execution): Candidate[] {
     if (isBound && home.proc.canRestart) candidates.push({ ...home, isMove: true });
   }
   if (!mayMigrate(state, session) || !canBeginMove(state, session)) return candidates;
-  const proc = newProcess(-1, session.id);
   for (const host of state.up.map((id) => state.hosts[id]!))
-    if (couldHold(state, host, session))
-      candidates.push({ replica: -1, host, gpu: -1, proc, isMove: false });
+    if (couldHold(state, host, session)) candidates.push(place(-1, host, -1));
   return candidates;
 }
 
@@ -83,15 +89,9 @@ export function isOpen({ state, isSuspect }: Host): boolean {
   return state === 'up' && !isSuspect;
 }
 
-/** A cell waits for a replica's process to restart, which is faster than starting another one. */
-export function mayMigrate({ policy }: State, { replicas }: Session): boolean {
-  return policy.migrates === true && replicas.every(({ state }) => state !== 'recovering');
-}
-
 /** The particular GPUs that the cell needs in this place, as a bit set; 0 if any will do. */
 export function boundGpus(state: State, cell: Execution, { proc, isMove }: Candidate): number {
-  if (cell.state === 'suspended')
-    return cell.turn!.pause!.devices | (hasCuda(proc) ? proc.devices : 0);
+  if (cell.state === 'suspended') return gpusToResume(state, cell);
   const { gpuMillis } = cell.need;
   const isBound =
     !isMove && suits(proc, gpuMillis) && hasCuda(proc) && !isMovable(state, proc, gpuMillis);
@@ -139,15 +139,7 @@ export function wholeGpusFit(
 }
 
 function wholePlan({ id: host }: Host, replica: number, devices: number, isMove = false): Plan {
-  return {
-    kind: 'plan',
-    host,
-    replica,
-    devices,
-    isMove,
-    claim: undefined,
-    isOverflow: false,
-  };
+  return { kind: 'plan', host, replica, devices, isMove, claim: undefined, isOverflow: false };
 }
 
 /** What the host has free once the GPUs `held`, which a process occupies, are counted as free. */
@@ -160,7 +152,7 @@ function freeCapacity(host: Host, held: number): Allocations {
   return { id, idle, allocated, freeDevices, excludedDevices, sharedMillis };
 }
 
-/** The GPUs that count as allocated because of this process, also those that it shares with others. */
+/** The GPUs that count as allocated because of this process, alone or with others. */
 export function gpusHeldFor(host: Host, own: TrackedProcess | undefined): number {
   return own === undefined || own.held === 0 ? 0 : own.held | (host.heldDevices & own.devices);
 }

@@ -1,5 +1,5 @@
 import type { HostType } from '../config/options.ts';
-import { warmGpuMillis } from '../gpus/between-cells.ts';
+import { warmGpuMillis } from '../gpus/costs.ts';
 import { usedMbOf } from '../gpus/processes.ts';
 import { freeMbOf, gpuView } from '../gpus/views.ts';
 import { ratioWith } from '../hosts/subscription.ts';

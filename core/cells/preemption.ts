@@ -1,15 +1,16 @@
-import { candidatesFor, placeOf, hasCapacity } from '../allocation/plan.ts';
-import { type Preemption, findPreemption } from '../allocation/preempt.ts';
-import { startAsPlanned } from './serve.ts';
-import { suspend } from './suspension.ts';
-import { stopWaiting } from './waiting.ts';
+import { isPlaceOf } from '../allocation/candidates.ts';
+import { candidatesFor, hasCapacity } from '../allocation/plan.ts';
+import { findPreemption, type Preemption } from '../allocation/preempt.ts';
 import { haveSameUser, isJobInLine } from '../fair-share/jobs.ts';
 import { maxMbOf } from '../fair-share/time-slices.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { type Execution, isDeferred } from '../state/execution.ts';
 import { remainingVictims, setNomination } from '../state/nominations.ts';
 import { URGENCY } from '../state/share.ts';
-import { type State, fact } from '../state/state.ts';
+import { fact, type State } from '../state/state.ts';
+import { startAsPlanned } from './serve.ts';
+import { suspend } from './suspension.ts';
+import { stopWaiting } from './waiting.ts';
 
 /** The number of waiting cells that may preempt others in one pass. Bounds the work per event. */
 const MAX_CLAIMANTS = 64;
@@ -17,8 +18,8 @@ const MAX_CLAIMANTS = 64;
 const SHORT_QUEUE = 3;
 
 /**
- * Preemption under fair sharing. In queue order, each waiting cell is nominated for the GPUs that it
- * can have soonest, and suspends the cells in its way once they have had their time slices.
+ * Preemption under fair sharing. In queue order, each waiting cell is nominated for the GPUs that
+ * it can have soonest, and suspends the cells in its way once they have had their time slices.
  */
 export function preemptCells(state: State): void {
   if (state.queue.size === 0 || !state.config.deviceIds || !state.keepsKernels || state.reserves)
@@ -65,7 +66,7 @@ function nominateCell(
 export function startNominees(state: State): void {
   for (const cell of state.nominees.filter(({ nomination }) => nomination!.isDue)) {
     const { plan } = cell.nomination!;
-    const place = placeOf(state, cell, plan);
+    const place = candidatesFor(state, cell).find((each) => isPlaceOf(plan, each));
     const victims = remainingVictims(state, cell.nomination!);
     if (place !== undefined && victims.length === 0 && hasCapacity(state, cell, place, plan)) {
       startAsPlanned(state, cell, plan);

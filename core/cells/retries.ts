@@ -3,6 +3,7 @@ import type { Execution } from '../state/execution.ts';
 import { ANY_GPU } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
 import type { Wait } from '../state/plan.ts';
+import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /** Spares a site that shares GPUs from planning for every waiting cell at every event. */
@@ -26,4 +27,10 @@ export function stillWaits(state: State, { wait }: Execution, host: Host, freed:
   // Cells are retried at the same moments, so that they keep their order.
   const retryAt = wait.plannedAt - (wait.plannedAt % RETRY_MS) + RETRY_MS;
   return !isDueElseWake(state, host, Math.min(wait.timer?.at ?? Infinity, retryAt));
+}
+
+/** Whether the time `at` has come. If not, the session's waiting cell is planned again by then. */
+export function isDueOnHostOf(state: State, { replicas }: Session, at: number): boolean {
+  const { host } = replicas.find((each) => each.state === 'ready')!;
+  return isDueElseWake(state, state.hosts[host]!, at);
 }

@@ -1,5 +1,5 @@
 import { takeGpus } from '../allocation/commit.ts';
-import { leaveGpus } from '../gpus/between-cells.ts';
+import { leaveGpus } from '../gpus/costs.ts';
 import { stopContainer, unplaceContainer } from '../hosts/containers.ts';
 import { noteHeld, returnToPool } from '../hosts/pool.ts';
 import type { Container } from '../state/container.ts';

@@ -1,28 +1,28 @@
+import { mayMigrate } from '../allocation/candidates.ts';
 import { commit } from '../allocation/commit.ts';
 import { planFor } from '../allocation/plan.ts';
-import { migrationTime } from '../allocation/shared-gpus.ts';
-import { planMigration, mayMigrate } from '../allocation/whole-gpus.ts';
+import { migrationAt } from '../allocation/shared-gpus.ts';
+import { planMigration } from '../allocation/whole-gpus.ts';
 import { askPlace, askTarget } from '../asking/choices.ts';
-import { noteReason } from './answer.ts';
-import { serveGang } from './gang.ts';
-import { noteWait } from './retries.ts';
-import { beginRun } from './run.ts';
-import { resume } from './suspension.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { maxClaimed } from '../hosts/subscription.ts';
-import { drainTarget, startMove, whyStuck, canBeginMove } from '../kernels/moves.ts';
-import { isDueElseWake } from '../sharing/review.ts';
+import { canBeginMove, drainTarget, startMove, whyStuck } from '../kernels/moves.ts';
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { allowedGpus } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
 import { allocate, bind } from '../state/ledger.ts';
-import type { Plan, Wait } from '../state/plan.ts';
+import type { Plan } from '../state/plan.ts';
 import { fitsIn } from '../state/resources.ts';
 import { avoidsHosts, isUsable, type Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import type { Served, WaitClass } from '../state/wait-queue.ts';
+import { noteReason } from './answer.ts';
+import { serveGang } from './gang.ts';
+import { isDueOnHostOf, noteWait } from './retries.ts';
+import { beginRun } from './run.ts';
+import { resume } from './suspension.ts';
 
 /**
  * Makes one attempt to bind GPUs to an execution, on its kernel or in a container of its own.
@@ -85,18 +85,16 @@ function serveOnKernel(
   noteWait(state, cell, plan.kind === 'wait' ? plan : undefined);
   if (plan.kind === 'wait' && plan.reason === 'no-gpus')
     return mayMigrate(state, session) ? migrate(state, session, cell, only, group) : 'blocked-self';
-  if (leavesSharedGpus(state, cell, plan) && migrate(state, session, cell, null, null) === 'served')
+  const at = state.sharesGpus ? migrationAt(state, cell, plan) : Infinity;
+  if (
+    at !== Infinity &&
+    isDueOnHostOf(state, session, at) &&
+    migrate(state, session, cell, null, null) === 'served'
+  )
     return 'served';
   if (plan.kind === 'wait') return 'blocked-self';
   startAsPlanned(state, cell, plan);
   return 'served';
-}
-
-/** Whether a cell that would share a GPU should migrate now. If it should later, sets a timer. */
-function leavesSharedGpus(state: State, cell: Execution, plan: Plan | Wait): boolean {
-  const shares = plan.kind === 'plan' ? plan.claim !== undefined : plan.reason === 'memory';
-  const time = shares && cell.state !== 'suspended' ? migrationTime(state, cell, plan) : undefined;
-  return time !== undefined && isDueElseWake(state, time.host, time.at);
 }
 
 /** Commits the plan, and starts or resumes the cell, or the migration that it waits for. */

@@ -1,5 +1,20 @@
 import { candidatesOfCell } from '../allocation/candidates.ts';
 import { chooseAgain } from '../allocation/commit.ts';
+import { sharesGpu } from '../gpus/choice.ts';
+import { holdGpus } from '../gpus/stuck.ts';
+import { couldEverFit } from '../hosts/admission.ts';
+import { fewestHostsOf } from '../hosts/spread.ts';
+import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
+import { rebookCells } from '../sharing/review.ts';
+import { type Execution, enterStep, isDeferred } from '../state/execution.ts';
+import type { Host } from '../state/host.ts';
+import { release } from '../state/ledger.ts';
+import { markCell, markKernel, markSharedGpus, takeMarks } from '../state/marks.ts';
+import { mustStay } from '../state/must-stay.ts';
+import { fitsIn } from '../state/resources.ts';
+import { isUsable, type Session } from '../state/session.ts';
+import type { State } from '../state/state.ts';
+import type { WaitClass } from '../state/wait-queue.ts';
 import { noteReason, reject, retry } from './answer.ts';
 import { explainRefusals } from './explain.ts';
 import { askForGangHosts } from './gang-waiting.ts';
@@ -17,21 +32,6 @@ import {
   startWaiting,
   stopWaiting,
 } from './waiting.ts';
-import { sharesGpu } from '../gpus/choice.ts';
-import { holdGpus } from '../gpus/stuck.ts';
-import { couldEverFit } from '../hosts/admission.ts';
-import { fewestHostsOf } from '../hosts/spread.ts';
-import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
-import { rebookCells } from '../sharing/review.ts';
-import { type Execution, enterStep, isDeferred } from '../state/execution.ts';
-import type { Host } from '../state/host.ts';
-import { release } from '../state/ledger.ts';
-import { markCell, markKernel, markSharedGpus, takeMarks } from '../state/marks.ts';
-import { mustStay } from '../state/must-stay.ts';
-import { fitsIn } from '../state/resources.ts';
-import { isUsable, type Session } from '../state/session.ts';
-import type { State } from '../state/state.ts';
-import type { WaitClass } from '../state/wait-queue.ts';
 
 /**
  * Starts the cells that event handlers flagged in `state.marks` and, if GPUs were freed, the queued
@@ -58,7 +58,8 @@ export function startCells(state: State): void {
   while (hosts.length > 0) hosts.pop();
   marks.freedGpus = 0;
   marks.moves = false;
-  if (hasRoom && state.reservations > 0) serveReserved(state);
+  if (hasRoom && state.reservations > 0)
+    serveOutOfTurn(state, ({ reserved }) => reserved.length > 0);
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
     startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only, freed);
@@ -68,7 +69,8 @@ export function startCells(state: State): void {
     for (const execution of pending) startNext(state, execution, hasRoom, only, freed);
   }
   if (hasRoom) serveQueue(state, only, freed, null);
-  if (state.draining.length > 0 && state.queue.size > 0) resumeOnDraining(state);
+  if (state.draining.length > 0 && state.queue.size > 0)
+    serveOutOfTurn(state, (cell) => needsDrainingHost(state, cell));
   if (marks.fleet) {
     marks.fleet = false;
     askForGangHosts(state);
@@ -76,19 +78,21 @@ export function startCells(state: State): void {
   }
 }
 
+/** Serves the waiting cells that pass `test`, whatever their place in the queue. */
+function serveOutOfTurn(state: State, test: (cell: Execution) => boolean): void {
+  for (const cell of state.queue.select(test))
+    if (serve(state, cell, null) === 'served') stopWaiting(state, cell);
+}
+
 /**
- * Serves suspended cells on draining hosts, and cells of kernels that must stay there. The queue
+ * Whether the cell is suspended on a draining host, or its kernel must stay there. The queue
  * considers only hosts that are up, and a drain cannot finish until these cells have.
  */
-function resumeOnDraining(state: State): void {
-  const needsDrainingHost = (execution: Execution): boolean => {
-    if (execution.state === 'suspended') return state.draining.includes(execution.ranOn);
-    const session = state.sessions[execution.session]!;
-    if (execution.state !== 'gpu-wait' || !mustStay(state, session)) return false;
-    return state.draining.includes(session.replicas[session.lastReplica]?.host ?? -1);
-  };
-  for (const execution of state.queue.select(needsDrainingHost))
-    if (serve(state, execution, null) === 'served') stopWaiting(state, execution);
+function needsDrainingHost(state: State, cell: Execution): boolean {
+  if (cell.state === 'suspended') return state.draining.includes(cell.ranOn);
+  const session = state.sessions[cell.session]!;
+  const host = session.replicas[session.lastReplica]?.host ?? -1;
+  return mustStay(state, session) && state.draining.includes(host);
 }
 
 function startNext(
@@ -250,12 +254,4 @@ function mayServe(state: State, { need, isGang }: WaitClass, host: Host | null):
   if (isGang) return need.gpuMillis <= provisionedGpuMillis - allocatedGpuMillis;
   if (state.sharesGpus && need.gpuMillis <= 1000) return true;
   return host === null ? state.index.mayFit(need) : fitsIn(need, host.idle);
-}
-
-/** Serves the executions that have reserved hosts, whatever their place in the queue. */
-function serveReserved(state: State): void {
-  for (const execution of state.queue.select(({ reserved }) => reserved.length > 0)) {
-    if (execution.reserved.length === 0 || serve(state, execution, null) !== 'served') continue;
-    stopWaiting(state, execution);
-  }
 }

@@ -1,5 +1,3 @@
-import { noteReason, reject } from './answer.ts';
-import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/own-gpu.ts';
 import { stuckGpus } from '../gpus/stuck.ts';
@@ -17,6 +15,8 @@ import { markFleet } from '../state/marks.ts';
 import { setNomination } from '../state/nominations.ts';
 import { fitsIn, maxOf } from '../state/resources.ts';
 import { fact, type State } from '../state/state.ts';
+import { noteReason, reject } from './answer.ts';
+import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
 
 /** The bounded queue of cells that no host can serve now. */
 
@@ -72,14 +72,17 @@ export function keepWaiting(state: State, execution: Execution): void {
 function countOnHosts(state: State, execution: Execution): void {
   if (execution.state === 'suspended') return;
   const session = state.sessions[execution.session]!;
-  // The kernel moves to the new host with its cell, and may be larger than the cell.
-  const bringsKernel = state.keepsKernels;
   // A new host is of no use to a cell whose kernel cannot migrate, or that waits for the specific
   // GPUs that its process already uses. Background cells only take GPUs that are idle anyway.
   const staysOnHost =
-    (bringsKernel && !state.policy.migrates) || awaitsOwnGpu(state, session, execution);
+    (state.keepsKernels && !state.policy.migrates) || awaitsOwnGpu(state, session, execution);
+  // The kernel moves to the new host with its cell, and may be larger than the cell.
   if (!staysOnHost && execution.turn?.isBackground !== true)
-    nominate(state, execution, bringsKernel ? maxOf(session.need, execution.need) : execution.need);
+    nominate(
+      state,
+      execution,
+      state.keepsKernels ? maxOf(session.need, execution.need) : execution.need,
+    );
   // A fixed cluster does not scale out. In the live system, its pending hosts are slots that no
   // agent has joined yet.
   const scalesOut = execution.nominated !== -1 && !state.config.fixed;

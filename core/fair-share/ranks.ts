@@ -1,10 +1,10 @@
 import { NbosError } from '../errors.ts';
 import type { UserShared } from '../events.ts';
-import { rankJobs } from './jobs.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
 import { markHost } from '../state/marks.ts';
 import { type Share, shareOf, shareToChange, URGENCY, usageNow, userOf } from '../state/share.ts';
 import type { State } from '../state/state.ts';
+import { rankJobs } from './jobs.ts';
 
 /** Ranks the waiting cells by their users' fair shares. */
 
@@ -67,7 +67,6 @@ export function rankCells(state: State): void {
   const weights = contenders!.totalWeight();
   for (const execution of active) {
     const turn = execution.turn!;
-    if (!turn.isJob && awaitsTurnTimer(state, execution)) continue;
     const share = shareOfCell(state, execution);
     const dueGpuMillis = (totals.provisionedGpuMillis * share.weight) / weights;
     hasJobs ||= turn.isJob === true;
@@ -83,16 +82,6 @@ export function rankCells(state: State): void {
   }
   if (hasJobs) rankJobs(state, [...active]);
   state.queue.sortAgain();
-}
-
-/**
- * Whether the cell's rank is reviewed only when the timer for turns fires, every few
- * seconds. That holds once it has waited a time slice, so that a long queue costs little per event.
- */
-function awaitsTurnTimer(state: State, { turn, waitingSince }: Execution): boolean {
-  if (!state.turnTimerArmed || waitingSince === -1) return false;
-  const hasUserActed = turn!.interrupt !== 'none' || turn!.prompt !== undefined;
-  return !hasUserActed && state.now - waitingSince > state.config.timeSliceMs;
 }
 
 /** The number of each user's suspended cells, without jobs and background cells. */
@@ -134,7 +123,7 @@ export function armTurnTimer(state: State): void {
   state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
 }
 
-/** A cell may have risen above another that has reserved idle GPUs, so those hosts are tried again. */
+/** A cell may now outrank one that has reserved idle GPUs, so those hosts are tried again. */
 export function turnTimerFired(state: State): void {
   state.turnTimerArmed = false;
   for (const { nomination } of state.nominees)

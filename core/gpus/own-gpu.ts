@@ -7,8 +7,8 @@ import { mustStay } from '../state/must-stay.ts';
 import { fitsIn } from '../state/resources.ts';
 import type { Replica, Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import { untilSavedMs } from './between-cells.ts';
 import { gpusFor, isMovable, sharesGpu, suits, takenGpus } from './choice.ts';
+import { loadEstimateMs, saveMs, swapMs, untilSavedMs } from './costs.ts';
 import { usedMbOf } from './processes.ts';
 
 /**
@@ -81,17 +81,9 @@ export function shutOut(
 ) {
   const proc = processIn(host, replica.container);
   if (!suits(proc, gpuMillis) || !hasCuda(proc) || isMovable(state, proc, gpuMillis)) return;
-  const taken = takenGpus(host, proc, gpuMillis) | (proc.held === 0 ? held(host, proc) : 0);
+  const taken =
+    takenGpus(host, proc, gpuMillis) | (proc.held === 0 ? host.heldDevices & proc.devices : 0);
   return taken === 0 ? undefined : proc;
-}
-
-function held(host: Host, proc: TrackedProcess): number {
-  return host.heldDevices & proc.devices;
-}
-
-export function loadEstimateMs({ config }: State, usedMb: number): number {
-  const readMs = (1000 * usedMb) / config.stateLoadMbPerS;
-  return config.deviceStartMs + readMs + usedMb / config.hostToDeviceGbPerS;
 }
 
 /** About how long a cell would take to start on this replica, for a policy that chooses one. */
@@ -166,7 +158,7 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
   // Wait to preempt the cell on this process's GPUs only if no host has room. A suspended cell
   // cannot move to idle GPUs, whereas this cell can.
   const claimsOwn = state.isFairShare && !state.index.mayFit(execution.need);
-  return claimsOwn ? Math.max(usualMs, unsavedMs(state, execution, proc)) : usualMs;
+  return claimsOwn ? Math.max(usualMs, longSaveMs(state, execution, proc)) : usualMs;
 }
 
 /**
@@ -174,12 +166,9 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
  * new cell earlier. Returns 0 unless that is over three times the estimated time to get the
  * kernel's own GPUs back by suspending another cell.
  */
-function unsavedMs(state: State, { idleMs }: Execution, proc: TrackedProcess): number {
-  const { storeWriteMbPerS, parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
-  const usedMb = usedMbOf(state, proc);
-  const leftMs = Math.round((1000 * usedMb) / storeWriteMbPerS - Math.max(0, idleMs));
-  const swapMs = parkMs + unparkMs + usedMb / parkGbPerS + usedMb / unparkGbPerS;
-  return leftMs > 3 * swapMs ? leftMs : 0;
+function longSaveMs(state: State, { idleMs }: Execution, proc: TrackedProcess): number {
+  const leftMs = Math.round(saveMs(state, proc) - Math.max(0, idleMs));
+  return leftMs > 3 * swapMs(state, proc) ? leftMs : 0;
 }
 
 /**

@@ -90,8 +90,9 @@ export function noteKept(state: State, container: number, kept: KeptGpus | undef
     proc.isBusy = active !== undefined && isUnderWay(active) && active.container === container;
     host.processes.push(proc);
   }
-  const onlyGrows =
-    proc.claim !== undefined && kept?.state === 'resident' && kept.keptMb >= proc.keptMb;
+  // A running cell that only grows frees nothing for a waiting one.
+  const isResident = proc.state === 'resident' && kept?.state === 'resident';
+  const onlyGrows = isResident && proc.claim !== undefined && kept.keptMb >= proc.keptMb;
   markHost(state, id, onlyGrows ? 0 : -1);
   if (kept === undefined) {
     endProcess(proc);

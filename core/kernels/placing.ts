@@ -7,16 +7,6 @@ import { obtainContainer } from '../hosts/pool.ts';
 import { maxReserved, reserveForSession } from '../hosts/reservations.ts';
 import { mayKeepReplicas, rentsForStandbys } from '../hosts/site.ts';
 import { isOverLimit, maxClaimed } from '../hosts/subscription.ts';
-import {
-  awaitHosts,
-  claim,
-  isFailing,
-  isRunning,
-  markActive,
-  stopAwaitingHosts,
-  stopKernel,
-  unclaim,
-} from './kernel.ts';
 import type { Reason } from '../reasons.ts';
 import type { Host } from '../state/host.ts';
 import { takeMarks } from '../state/marks.ts';
@@ -29,6 +19,16 @@ import {
   votingReplicas,
 } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import {
+  awaitHosts,
+  claim,
+  isFailing,
+  isRunning,
+  markActive,
+  stopAwaitingHosts,
+  stopKernel,
+  unclaim,
+} from './kernel.ts';
 
 /**
  * Places missing replicas on hosts. If capacity was freed, the kernels in the placement queue come

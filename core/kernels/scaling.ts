@@ -1,5 +1,5 @@
 import { askHosts } from '../asking/choices.ts';
-import { warmGpuMillis } from '../gpus/between-cells.ts';
+import { warmGpuMillis } from '../gpus/costs.ts';
 import { typeHolds } from '../hosts/admission.ts';
 import { bufferHostsOf, hasBusyGpus, idleBufferHostsOf } from '../hosts/buffer.ts';
 import { hostsInAll, provision, unmatchedGpuMillis } from '../hosts/demand.ts';

@@ -4,7 +4,7 @@ import type { JobFacts } from '../job-facts.ts';
 import type { Reason } from '../reasons.ts';
 import type { MemoryClaim, Repeat } from './gpu.ts';
 import type { Lease } from './host.ts';
-import type { Wait, Nomination } from './plan.ts';
+import type { Nomination, Wait } from './plan.ts';
 import { type ResourceVector, ZERO } from './resources.ts';
 import type { Turn } from './share.ts';
 

@@ -368,3 +368,14 @@ export function countBound(host: Host, gpuMillis: number, at: number): void {
 function fail(host: Allocations, what: string): void {
   assert(false, `host ${host.id} ${what}`);
 }
+
+/** Sets `heldDevices`, and returns by how much that changes the allocated GPUs, in thousandths. */
+export function setHeldDevices(host: Host, devices: number): number {
+  const gpuMillis = 1000 * (countBits(devices) - countBits(host.heldDevices));
+  host.freeDevices = (host.freeDevices | host.heldDevices) & ~devices & ~host.excludedDevices;
+  host.heldDevices = devices;
+  for (const proc of host.processes) proc.held &= devices;
+  host.idle.gpuMillis -= gpuMillis;
+  host.allocated.gpuMillis += gpuMillis;
+  return gpuMillis;
+}

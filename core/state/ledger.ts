@@ -1,24 +1,24 @@
 import type { Execution, Part } from './execution.ts';
-import { type MemoryClaim, processIn, devicesIn } from './gpu.ts';
+import { devicesIn, type MemoryClaim, processIn } from './gpu.ts';
 import {
   allocateOn,
-  countBits,
   countBound,
   devicesAreFree,
   devicesServe,
   type Host,
   installedGpuMillis,
   releaseOn,
+  setHeldDevices,
 } from './host.ts';
 import { markHost } from './marks.ts';
 import { remainingVictims, rivalsOn } from './nominations.ts';
 import {
   addInto,
+  copyVector,
   fitsIn,
   type ResourceVector,
   subtractFrom,
   vector,
-  copyVector,
 } from './resources.ts';
 import type { Replica, Session } from './session.ts';
 import { fact, type State } from './state.ts';
@@ -257,13 +257,8 @@ export function unreserve(state: State, session: Session, replica: Replica, host
  */
 export function holdDevices(state: State, host: Host, devices: number): void {
   if (devices === host.heldDevices) return;
-  const gpuMillis = 1000 * (countBits(devices) - countBits(host.heldDevices));
-  host.freeDevices = (host.freeDevices | host.heldDevices) & ~devices & ~host.excludedDevices;
-  host.heldDevices = devices;
-  for (const proc of host.processes) proc.held &= devices;
+  const gpuMillis = setHeldDevices(host, devices);
   if (gpuMillis === 0) return;
-  host.idle.gpuMillis -= gpuMillis;
-  host.allocated.gpuMillis += gpuMillis;
   countAllocated(state, host, -1, -1, Math.abs(gpuMillis), gpuMillis > 0 ? 1 : -1);
   if (state.policy.billing === 'committed') bill(state, host, gpuMillis);
   state.index.touch(host);

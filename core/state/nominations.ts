@@ -1,4 +1,4 @@
-import { holdsGpus, type Execution } from './execution.ts';
+import { type Execution, holdsGpus } from './execution.ts';
 import type { Host } from './host.ts';
 import { markHost } from './marks.ts';
 import type { Nomination } from './plan.ts';

@@ -38,7 +38,7 @@ export type Wait =
       readonly timer: { readonly host: number; readonly at: number } | undefined;
     };
 
-/** A waiting cell's reservation of GPUs under fair sharing: its plan, once the victims have left. */
+/** A waiting cell's reservation of GPUs: the plan that holds once its victims have left. */
 export interface Nomination {
   readonly plan: Plan;
   /** the tickets of the running cells that are in the way */

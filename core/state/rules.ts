@@ -18,7 +18,7 @@ export interface Revision {
   readonly startsHostsUp: boolean;
   /** In the simulator, a host's saves share one disk. */
   readonly sharesDisk: boolean;
-  /** Shared GPUs are booked by measured memory. Simulated processes have caches and recorded peaks. */
+  /** GPU memory is booked as measured. Simulated processes have caches and recorded peaks. */
   readonly measuresMemory: boolean;
 }
 

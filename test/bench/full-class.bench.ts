@@ -8,7 +8,7 @@ import { type BenchResult, costRatio, median } from './bench.ts';
 const SEEDS = [1, 2, 3];
 const SERVER = { ...SCENARIOS.fixed, hosts: 1, gpusPerHost: 4, replicas: 1 };
 
-/** Simulates a class on one server. Returns the CPU time and the scheduler's events for each cell. */
+/** Simulates a class on one server. Returns the CPU time and the events for each cell. */
 function costOfCell(students: number, days: number, seed: number): { ms: number; events: number } {
   const trace = synthesize({
     profile: 'class-run-all',

@@ -89,7 +89,7 @@ export class SuspensionsServe {
   }
 }
 
-/** False once the claimant has started or gone. Throws if it has lost its plan without an excuse. */
+/** False once the claimant has started or gone. Throws if it lost its plan without an excuse. */
 function isOpen(state: State, suspension: Suspension): boolean {
   const { claimant, id, since, nomination, at } = suspension;
   if (claimant.id !== id || claimant.waitingSince !== since) return false;

@@ -91,9 +91,13 @@ function stayingNote({ loop, table }: ControlPlane, { id, number }: LiveHost): s
 }
 
 /** The status fields about running, excluded and reserved GPUs. */
-function gpusOf({ nominees }: State, { id, boundGpuMillis, excludedDevices, reservedFor }: Host): Partial<HostStatus> {
+function gpusOf(
+  { nominees }: State,
+  { id, boundGpuMillis, excludedDevices, reservedFor }: Host,
+): Partial<HostStatus> {
   const excluded = devicesIn(excludedDevices);
-  const isReserved = reservedFor !== -1 || nominees.some((each) => each.nomination!.plan.host === id);
+  const isReserved =
+    reservedFor !== -1 || nominees.some((each) => each.nomination!.plan.host === id);
   return {
     gpusRunning: boundGpuMillis / 1000,
     ...(excluded.length === 0 ? {} : { excludedGpus: excluded }),

@@ -1,10 +1,10 @@
 import type { Execution } from '../state/execution.ts';
-import type { TrackedProcess } from '../state/gpu.ts';
+import { hasCuda, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { State } from '../state/state.ts';
 import { usedMbOf } from './processes.ts';
 
-/** Estimates what it would cost to take a GPU from a process whose user is still at work. */
+/** The scheduler's estimates of the time that it takes to get a process off its GPU and back. */
 
 /**
  * After a short GPU cell, its model counts as in use for this many times as long as parking
@@ -13,6 +13,8 @@ import { usedMbOf } from './processes.ts';
 const WARM_SWAPS = 100;
 /** A swap matters less beside long cells: that time shrinks by this multiple of the run time. */
 const RUN_WEIGHT = 3;
+/** When concurrent saves are counted, each is assumed to take this multiple of its time alone. */
+const SAVE_OVERLAP = 10;
 
 /** Records the end of a run in the process, and predicts when its host saves the result. */
 export function leaveGpus(state: State, proc: TrackedProcess, execution: Execution): void {
@@ -58,4 +60,40 @@ export function warmGpuMillis(state: State, { processes }: Host, runWeight = RUN
     if (now - usedAt < warmMs) gpus += cards.length;
   }
   return 1000 * gpus;
+}
+
+/** Parking the process and restoring it. */
+export function swapMs(state: State, proc: TrackedProcess): number {
+  const { parkMs, unparkMs, parkGbPerS, unparkGbPerS } = state.config;
+  const usedMb = usedMbOf(state, proc);
+  return parkMs + unparkMs + usedMb / parkGbPerS + usedMb / unparkGbPerS;
+}
+
+export function loadEstimateMs({ config }: State, usedMb: number): number {
+  const readMs = (1000 * usedMb) / config.stateLoadMbPerS;
+  return config.deviceStartMs + readMs + usedMb / config.hostToDeviceGbPerS;
+}
+
+/** Replacing a saved process by one that loads its state. */
+export function moveMs(state: State, proc: TrackedProcess): number {
+  const { processEndMs, rebuildMs } = state.config;
+  return processEndMs + rebuildMs + loadEstimateMs(state, usedMbOf(state, proc));
+}
+
+/** Saving the process, ending it, and loading its state again. */
+export function reloadMs(state: State, proc: TrackedProcess): number {
+  return saveMs(state, proc) + moveMs(state, proc);
+}
+
+/** The time from `at` until the process is saved, while its neighbours write to the same disk. */
+export function unsavedMs(state: State, host: Host, proc: TrackedProcess, at: number): number {
+  // Each neighbour may have one save in progress and another one due.
+  return untilSavedMs(state, proc, at, Math.max(1, 2 * saversOn(state, host) - 1));
+}
+
+/** The number of the host's processes that are probably being saved, or soon will be. */
+export function saversOn(state: State, { processes }: Host): number {
+  return processes.filter(
+    (each) => hasCuda(each) && untilSavedMs(state, each, state.now, SAVE_OVERLAP) > 0,
+  ).length;
 }
