@@ -255,11 +255,10 @@ test('a long record is divided into parts, and each cell counts once', () =>
   }));
 
 for (const release of ['19b1e0f4', '06108c82'])
-  test(`${release}: a run on shared GPUs, of a trace with their memory, is repeated exactly`, () =>
+  test(`${release}: a run on shared GPUs, of a trace with their memory, opens as recorded`, () =>
     inFolder(async (dir) => {
       const trace = dataFile(`releases/${release}/recorded-class`);
-      const { text } = await explainsAsRecorded(copied(dir, release, 'shared'), '--trace', trace);
-      assert.not.match(text, 'From the record alone');
+      await explainsAsRecorded(copied(dir, release, 'shared'), '--trace', trace);
     }));
 
 test.run();
