@@ -1,6 +1,9 @@
 // time-limit: 600 s
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { scratchFolder } from '../traces/scratch.ts';
 import { Lab } from './lab.ts';
 import { onPretend } from './one-host.ts';
 import { setMachine } from './pretend-machine.ts';
@@ -47,5 +50,24 @@ onPretend(
     }
   },
 );
+
+onPretend(test, 'without a compiler, all say that asking for room is off', async () => {
+  const folder = scratchFolder();
+  const path = process.env['PATH'];
+  writeFileSync(join(folder, 'cc'), '#!/bin/sh\necho none >&2; exit 127\n', { mode: 0o755 });
+  process.env['PATH'] = `${folder}:${path}`;
+  const lab = await Lab.up();
+  const { system } = lab.host;
+  try {
+    const reason = /asking for room is off.* its library was not compiled: none/i;
+    assert.match((await system.nbos(['status'])).stdout, reason);
+    assert.match((await system.nbos(['doctor', '--data', system.data])).stdout, reason);
+    await lab.notebook(3_000);
+    assert.match(await (await lab.notebook()).failure('tiny.malloc(6000)'), reason);
+  } finally {
+    process.env['PATH'] = path;
+    await lab.stop();
+  }
+});
 
 test.run();
