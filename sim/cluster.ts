@@ -9,7 +9,9 @@ import type {
   StartContainer,
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
+import { roomToSuspendMb } from '../core/gpus/parking.ts';
 import { revisionOf } from '../core/revisions/revisions.ts';
+import { processIn } from '../core/state/gpu.ts';
 import type { State } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import type { FaultPlan } from './chance/faults.ts';
@@ -40,6 +42,7 @@ export class SimCluster {
   readonly joins = new Map<number, { migrationMs: number; stateReadMs: number }>();
   /** by session: how many more times an injected fault makes the chosen replica decline a cell */
   readonly yieldNext = new Map<number, number>();
+  private readonly state: State;
   private readonly config: Config;
   private readonly trace: Trace;
   private readonly heap: EventHeap;
@@ -84,6 +87,7 @@ export class SimCluster {
     faults: FaultPlan,
   ) {
     const { config } = state;
+    this.state = state;
     this.config = config;
     this.trace = trace;
     this.heap = heap;
@@ -441,7 +445,8 @@ export class SimCluster {
     if (now < run.startAt || now >= run.endAt || run.releaseAt === -1)
       run.suspension = { kind, why: 'busy' };
     else if (!this.cards.canPark(run.session)) run.suspension = { kind, why: 'unparkable' };
-    else if (usedMb > mostMb) run.suspension = { kind, why: 'large', usedMb };
+    else if (usedMb > mostMb || this.overfillsRam(run, usedMb))
+      run.suspension = { kind, why: 'large', usedMb };
     else {
       progress(run, now);
       this.shared?.stop(run, now);
@@ -451,6 +456,20 @@ export class SimCluster {
       ms = this.cards.suspendMs(run);
     }
     this.push(now + ms, KIND.suspension, execution, ticket);
+  }
+
+  /** Whether the run's memory would not fit beside that of the runs which its host is parking. */
+  private overfillsRam(run: Run, usedMb: number): boolean {
+    const host = this.state.hosts[run.host]!;
+    let parkingMb = 0;
+    let returningMb = 0;
+    for (const { slot, state, nomination, container } of this.state.runs!.on(host.id)) {
+      const { suspension } = this.runs[slot]!;
+      if (nomination?.isDue) returningMb += processIn(host, container)?.keptMb ?? 0;
+      const isParking = state === 'suspending' && suspension?.kind === 'execution-parked';
+      if (isParking && slot !== run.execution) parkingMb += suspension.usedMb!;
+    }
+    return parkingMb > 0 && parkingMb + usedMb > roomToSuspendMb(this.state, host) + returningMb;
   }
 
   private resume({ execution, ticket, rate, cards }: ResumeExecution, now: number): void {

@@ -152,7 +152,8 @@ function fitIntoHostMemory(
     .runs!.on(host.id)
     .filter((each) => each.state === 'suspending' || victims.includes(each));
   if (leaving.length < 2 || victims.every((each) => each.state === 'suspending')) return true;
-  const sizeMb = ({ container }: Execution): number => processIn(host, container)?.keptMb ?? 0;
+  const sizeMb = ({ container, turn }: Execution): number =>
+    Math.max(turn!.usedMb, processIn(host, container)?.keptMb ?? 0);
   const returningMb = cell.state === 'suspended' ? sizeMb(cell) : 0;
   return (
     leaving.reduce((sum, each) => sum + sizeMb(each), 0) <=

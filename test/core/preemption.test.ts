@@ -49,6 +49,13 @@ test('a short cell gets the GPU that was freed for it, although its rank has fal
   assert.ok(delaysS(day, [0, 1], { schedulerRevision: 3 })[2]! < 10);
 });
 
+test('trainings in their first cell, whose size no host has reported, do not overfill RAM', () => {
+  const day = [notebook('ann', 100, 3000), notebook('bob', 100, 3000), notebook('cy', 900, 5, 2)];
+  const options = { gpuSharing: 'none', gpusPerHost: 2, ...modelsOf(10) } as const;
+  const delayS = (parkedMb: number) => delaysS(day, [], { ...options, parkedMb })[2]!;
+  assert.equal([delayS(15_000) > 2_000, delayS(25_000) < 30], [true, true]);
+});
+
 for (const [kind, whole] of [
   ['shares', []],
   ['wants it whole', [2]],
