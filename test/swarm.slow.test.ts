@@ -38,6 +38,9 @@ test('a kernel that was refused for a full queue asks for a host again', () =>
 test('no host is started for a cell whose kernel is too large for it', () =>
   run(randomRun(303617)));
 
+test('a strict queue does not hold back the notebooks whose GPUs its head waits for', () =>
+  run(randomRun(796_927_440)));
+
 test('a parked process moves rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));
 

@@ -1,6 +1,6 @@
 import { sharesGpu } from '../gpus/choice.ts';
 import { awaitsOwnGpu, ownGpuWaitMs } from '../gpus/own-gpu.ts';
-import { stuckGpus } from '../gpus/stuck.ts';
+import { heldGpus, stuckGpus } from '../gpus/stuck.ts';
 import { couldHold, holdsReplica } from '../hosts/admission.ts';
 import { endNomination, mayProvision, nominate } from '../hosts/demand.ts';
 import {
@@ -103,11 +103,16 @@ export function stopWaiting(state: State, execution: Execution): void {
   if (execution.parts !== undefined) markFleet(state);
 }
 
-/** With `strictOrder`, whether the head of the queue comes before this execution. */
+/**
+ * With `strictOrder`, whether the head of the queue comes before this execution. A cell may pass on
+ * GPUs that its process cannot leave, because the head may wait for that notebook to finish.
+ */
 export function mustQueue(state: State, execution: Execution): boolean {
   if (!state.config.strictOrder) return false;
   const head = state.queue.first();
-  return head !== undefined && state.queue.compare(head, execution) < 0;
+  if (head === undefined || state.queue.compare(head, execution) >= 0) return false;
+  const held = heldGpus(state, state.sessions[execution.session]!);
+  return held === 0 || 1000 * held < execution.need.gpuMillis;
 }
 
 /** Prevents starvation: after a long wait, reserves suitable hosts for the oldest execution. */
