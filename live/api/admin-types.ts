@@ -149,7 +149,7 @@ export interface KernelStatus {
     why?: string;
     /** for the first waiting cell: only the cause, such as "waiting for the kernel to start." */
     brief?: string;
-    /** for the first waiting cell: the advice and the estimate that follow the cause, or '' */
+    /** for the first waiting cell: the advice and the details that follow the cause, or '' */
     more?: string;
     sinceMs: number;
   }[];

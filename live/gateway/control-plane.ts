@@ -8,7 +8,6 @@ import type { AgentHello, AgentNotice, HostOptions } from '../wire/messages.ts';
 import { Allowance } from './cells/allowance.ts';
 import { CellLimits } from './cells/cell-limits.ts';
 import { Cells } from './cells/cells.ts';
-import { Forecast } from './cells/forecast.ts';
 import { GpuReturns } from './cells/gpu-returns.ts';
 import { Intake } from './cells/intake.ts';
 import type { TakeGpus } from './cells/on-demand.ts';
@@ -223,8 +222,7 @@ export class ControlPlane {
       takeGpus: options.takeGpus ?? 'always',
     });
     this.allowance = allowance;
-    const forecast = new Forecast(base);
-    const suspensionNotices = new SuspensionNotices({ loop, delivery, forecast });
+    const suspensionNotices = new SuspensionNotices({ loop, delivery });
     this.suspensionNotices = suspensionNotices;
     this.waiting = new WaitNotices(
       loop.core,
@@ -232,7 +230,6 @@ export class ControlPlane {
       delivery,
       limits.waitNoticeMs,
       allowance,
-      forecast,
       options.secretsNote,
     );
     this.#refusals = new Refusals(delivery);

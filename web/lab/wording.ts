@@ -106,7 +106,7 @@ function stateSentence({ state, reason, host, gpus, slept }: NotebookStatus): st
   if (gpus.isShared) return `A cell is running${on}. Other notebooks may use the same GPU.`;
   if (gpus.held > 0) return `This notebook holds ${gpusText(gpus.held)}${on}.`;
   if (state === 'running') return `A cell is running${on} without a GPU.`;
-  return `Idle${on}. GPUs are held only while a cell runs.`;
+  return `Idle${on}. Other notebooks can use its GPU meanwhile.`;
 }
 
 function savedSentences({ state, variables }: NotebookStatus): string[] {

@@ -7,16 +7,19 @@ import type { Execution } from '../../../core/state/execution.ts';
 import { devicesOf } from '../../../core/state/host.ts';
 import { userOf } from '../../../core/state/share.ts';
 import type { State } from '../../../core/state/state.ts';
-import { type Forecast, HORIZON_MS } from './forecast.ts';
 
 /**
- * Sentences that tell the user why a queued cell has no GPUs yet, and when it will get them. They
- * name no other user or notebook.
+ * A sentence on which running cells keep a queued cell from its GPUs, or ''. It names no other user
+ * or notebook, and no time: that depends on when other cells end.
  */
-export function outlookOf(state: State, forecast: Forecast, execution: Execution): string[] {
+export function outlookOf(state: State, execution: Execution): string {
   const rivals = rivalsOf(state, execution);
-  const cause = obstacleOf(state, execution, rivals) || causeOf(state, execution, rivals);
-  return [cause, estimateOf(state, forecast, execution)].filter(Boolean);
+  const { wait } = execution;
+  // A wait that ends by itself is for idle notebooks or for a move, whatever the cell's rank.
+  const isByRank = wait?.reason !== 'memory' || wait.timer === undefined;
+  return (
+    obstacleOf(state, execution, rivals) || (isByRank ? causeOf(state, execution, rivals) : '')
+  );
 }
 
 /** The running cells whose GPUs this cell could use. */
@@ -24,7 +27,14 @@ function rivalsOf(state: State, execution: Execution): Execution[] {
   const running = state.executions.slots.filter(
     ({ state: at, need }) => (at === 'running' || at === 'suspending') && need.gpuMillis > 0,
   );
-  if (execution.state !== 'suspended') return running;
+  const { wait, session } = execution;
+  if (execution.state !== 'suspended') {
+    if (wait?.reason !== 'memory') return running;
+    const hosts = state.sessions[session]!.replicas.map(({ host }) => host);
+    return running.filter(
+      (each) => hosts.includes(each.host) && (devicesOf(each) & wait.gpus) !== 0,
+    );
+  }
   const gpus = gpusToResume(state, execution);
   return running.filter((each) => each.host === execution.ranOn && (devicesOf(each) & gpus) !== 0);
 }
@@ -77,21 +87,4 @@ function whyNotYet(state: State, execution: Execution, outranked: readonly Execu
   if (willing.some((each) => each.state === 'suspending'))
     return 'A running cell is being suspended.';
   return 'The cells that could give way would not free the GPUs that it needs.';
-}
-
-function estimateOf(state: State, forecast: Forecast, execution: Execution): string {
-  const ms = state.isFairShare ? forecast.waitMs(execution) : Number.POSITIVE_INFINITY;
-  if (ms === undefined) return 'Estimating the wait.';
-  if (ms <= HORIZON_MS)
-    return `Its turn comes in ${roughly(ms)}, unless other cells end or arrive.`;
-  const scalesOut = execution.nominated !== -1 && !state.config.fixed;
-  return scalesOut ? 'A new host has been requested for it.' : '';
-}
-
-/** Formats a waiting time, rounded up coarsely so that the user's notice seldom changes. */
-function roughly(ms: number): string {
-  if (ms <= 5_000) return 'a few seconds';
-  if (ms <= 90_000) return `about ${10 * Math.ceil(ms / 10_000)} s`;
-  const step = ms <= 900_000 ? 1 : 5;
-  return `about ${step * Math.ceil(ms / 60_000 / step)} min`;
 }

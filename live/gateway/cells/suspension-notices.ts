@@ -9,12 +9,10 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { isInteractive } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import { executionOf } from './core-terms.ts';
-import type { Forecast } from './forecast.ts';
 import { outlookOf } from './outlook.ts';
 
 export interface SuspensionNoticesOptions extends Uses<'loop'> {
   delivery: Delivery;
-  forecast: Forecast;
 }
 
 /** The notice last shown under a cell. Times are on the scheduler's clock. */
@@ -48,9 +46,9 @@ export class SuspensionNotices {
     this.#options = options;
   }
 
-  /** Why a suspended cell waits and for how long, in sentences. Empty for any other cell. */
+  /** Why a suspended cell waits, in sentences. Empty for any other cell. */
   linesOf(cell: Cell): string[] {
-    const { loop, forecast } = this.#options;
+    const { loop } = this.#options;
     const execution = executionOf(loop, cell);
     const turn = execution?.turn;
     if (execution === undefined || turn?.pause === undefined) return [];
@@ -63,7 +61,8 @@ export class SuspensionNotices {
     if (turn.prompt === 'open')
       return [since, 'Its GPUs are lent out while it waits for you. Respond to ask for them back.'];
     if (execution.state === 'suspending') return [since, 'It is giving way to another notebook.'];
-    if (!execution.isOverQuota) return [since, ...outlookOf(loop.core.state, forecast, execution)];
+    if (!execution.isOverQuota)
+      return [since, outlookOf(loop.core.state, execution)].filter(Boolean);
     const why = 'Your other cells have all the GPUs that you may hold at once.';
     return [since, why];
   }
@@ -90,7 +89,7 @@ export class SuspensionNotices {
     const sinceMs = told?.stoppedAt === stoppedAt ? now - told.at : Number.POSITIVE_INFINITY;
     if (sinceMs < 1_000) return;
     const [head, ...rest] = this.linesOf(cell);
-    const text = [...rest, CAUTION].join('\n');
+    const text = `${rest.join(' ')}\n${CAUTION}`;
     const after = kernel.line.lastOutput;
     const isLast = told?.after === after;
     // If only the duration has changed, update less often the longer the suspension lasts.
@@ -99,7 +98,7 @@ export class SuspensionNotices {
     if (told !== undefined && !isLast) this.#send(kernel, cell, told.id, '', true);
     const id = `nbos-suspended-${cell.cell}-${after}`;
     this.#told.set(cell, { text, at: now, id, after, stoppedAt, resumedAt: undefined });
-    this.#send(kernel, cell, id, `${head}\n${text}`, isLast);
+    this.#send(kernel, cell, id, `${head} ${text}`, isLast);
   }
 
   /** Call before the cell's reply. Adds a hint to an error that a suspension may have caused. */

@@ -26,7 +26,6 @@ import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import { concernsJobs, isWarning, noticeText } from '../kernels/pending-notices.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
-import type { Forecast } from './forecast.ts';
 import { memoryWait, sweepWait } from './memory-wait.ts';
 import { outlookOf } from './outlook.ts';
 
@@ -61,7 +60,6 @@ export class WaitNotices {
   readonly #delivery: Delivery;
   readonly #afterMs: number;
   readonly #allowance: Allowance;
-  readonly #forecast: Forecast;
   readonly #secretsNote: (kernel: LiveKernel) => string;
   readonly #kernels = new Set<LiveKernel>();
   /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
@@ -77,12 +75,10 @@ export class WaitNotices {
     delivery: Delivery,
     afterMs: number,
     allowance: Allowance,
-    forecast: Forecast,
     secretsNote = (_: LiveKernel): string => '',
   ) {
     this.#secretsNote = secretsNote;
     this.#allowance = allowance;
-    this.#forecast = forecast;
     this.#core = core;
     this.#hosts = hosts;
     this.#delivery = delivery;
@@ -100,7 +96,6 @@ export class WaitNotices {
   }
 
   #poll(): void {
-    this.#forecast.advance();
     for (const kernel of this.#kernels) {
       const { running } = kernel;
       const first = running ?? kernel.waiting()[0];
@@ -127,9 +122,7 @@ export class WaitNotices {
     const state = executions.slots[sessions[kernel.session]?.active ?? -1]?.state;
     const lacksGpus = state === 'gpu-wait' || state === 'quota-wait';
     const advice = lacksGpus ? this.#allowance.advice(kernel, cell) : '';
-    const text = [this.#headOf(kernel), ...this.#outlookOf(kernel), advice]
-      .filter(Boolean)
-      .join('\n');
+    const text = [this.reasonOf(kernel), advice].filter(Boolean).join('\n');
     if (this.#said.get(cell)?.text === text) return;
     if (!cell.noticed) this.#delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
     this.#send(kernel, cell, text, 'waiting');
@@ -237,14 +230,12 @@ export class WaitNotices {
     if (execution?.state !== 'gpu-wait') return [];
     if (execution.wait?.reason === 'policy')
       return [`The site's policy "${state.policy.name}" lets it wait, although a GPU has room.`];
-    // Give no estimate to a job that waits for its user's other jobs: the forecast models only
-    // turns on GPUs.
     const pacing = sweepWait(state, execution);
     if (pacing !== '') return [pacing];
     return [
       memoryWait(state, this.#hosts, execution),
       ...unfitNotices(this.#hosts.all()),
-      ...outlookOf(state, this.#forecast, execution),
+      outlookOf(state, execution),
     ].filter(Boolean);
   }
 

@@ -86,19 +86,22 @@ test('the idle of another request repeats busy only once a cell is shown as wait
   assert.is(await busyAfterIdle(), 2);
 });
 
-test('the end of a time slice is foreseen, also from second place', async () => {
+test('a notice has one line for the cause and one of advice, and promises no time', async () => {
   start({ timeSliceMs: 20_000 });
   await training('ann');
   const [bob, cid] = [await training('bob'), await training('cid')];
   await pause(3_000);
-  assert.match(bob.shown()[0]!, /finish its time slice first\.\nIts turn comes in about 20 s/);
-  assert.match(cid.shown()[0]!, /number 2 in line.*about 40 s/s);
+  const cause = 'A running cell may finish its time slice first.';
+  const [first, advice, ...more] = bob.shown()[0]!.split('\n');
+  assert.is(first, `NotebookOS: waiting for 2 GPUs, number 1 in line. ${cause}`);
+  assert.equal([advice!.includes('%%gpus 0'), more], [true, []]);
+  assert.match(cid.shown()[0]!, 'number 2 in line');
   assert.not.match(cid.shown()[0]!, /\b(ann|bob)\b/);
-  await until(bob.runs, 'the first estimate holds', 20_000);
-  await until(cid.runs, 'the second estimate holds', 24_000);
+  await until(bob.runs, 'the first has its turn', 20_000);
+  await until(cid.runs, 'the second has its turn', 24_000);
 });
 
-test('a heavy user is told so, with an estimate that holds and changes no decision', async () => {
+test('a heavy user is told so, by a notice that changes no decision', async () => {
   start({ timeSliceMs: 2_000 });
   const ann = await training('ann');
   await pause(15_000);
@@ -106,7 +109,7 @@ test('a heavy user is told so, with an estimate that holds and changes no decisi
   await pause(2_000);
   const [text] = ann.shown();
   assert.match(text!, 'You have used more GPU time lately than the user who is running.');
-  assert.match(text!, 'about 40 s');
+  assert.is(text!.split('\n').length, 2);
   const { core } = kit.controlPlane.loop;
   const before = core.snapshot();
   for (const { running } of kit.controlPlane.table)
@@ -114,13 +117,13 @@ test('a heavy user is told so, with an estimate that holds and changes no decisi
   assert.equal(core.snapshot(), before);
   await pause(28_000);
   assert.not.ok(ann.runs());
-  await until(ann.runs, 'the estimate holds', 12_000);
+  await until(ann.runs, 'her turn comes', 12_000);
 });
 
 for (const [user, hint, config, policy, expected] of [
-  ['bob', '', {}, notebookos, /keep their GPUs until they end\.(?!\nIts turn)/],
-  ['bob', 'background', {}, fair, /would otherwise be idle\.(?!\nIts turn)/],
-  ['bob', '', { userPriorities: { ann: 1 } }, fair, /lower priority.*about 6[05] min/s],
+  ['bob', '', {}, notebookos, /keep their GPUs until they end\./],
+  ['bob', 'background', {}, fair, /would otherwise be idle\./],
+  ['bob', '', { userPriorities: { ann: 1 } }, fair, /lower priority/],
   ['ann', '', {}, fair, /Your other cells or jobs have the GPUs/],
 ] as const)
   test(`it reads ${expected.source}`, async () => {

@@ -33,8 +33,8 @@ from .records import TRACKER, attach_loaded
 
 FAILED = '%s could not be loaded in this process (%s). %s'
 WAITS = '%s will be loaded when you run `import %s`. That is left to you, because %s.'
-RETURNS = 'Nothing is lost: remove the cause, and the next cell has the saved values.'
-AFTER_SLEEP = 'Nothing is lost: remove the cause, run `nbos sleep`, and then a cell.'
+RETURNS = 'The saved values are kept: remove the cause, and the next cell has them.'
+AFTER_SLEEP = 'The saved values are kept: remove the cause, run `nbos sleep`, and then a cell.'
 STAND_INS = ('Until then, a new import provides %s. Changes inside these temporary values are '
              'not kept.')
 VARIABLES_OF = 'the variables of the module %s'
