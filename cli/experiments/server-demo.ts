@@ -66,52 +66,47 @@ export async function demonstrateServer(given: Arguments): Promise<void> {
   );
 }
 
-/** Simulates groups of several sizes, and bisects for the largest that each policy can serve. */
+/**
+ * Simulates groups of several sizes, and bisects for the largest that each policy can serve. All
+ * sizes share one pool, because a new worker needs seconds until its code is compiled.
+ */
 async function simulateCrowds(
   server: DemoServer,
   seeds: readonly number[],
   onProgress: (done: number, total: number) => void,
 ): Promise<Crowd[]> {
-  const sizes = new Set(CROWD_FACTORS.map((factor) => Math.ceil(factor * server.users)));
-  const crowds: Crowd[] = [];
+  const orders: DayOrder[] = [];
+  const results = new Map<DayOrder, ComparedRun[]>();
+  const sizes = new Set<number>();
   const policiesOf = (users: number) => (users === server.users ? DEMO_POLICIES : [OURS, PLAIN]);
-  for (let done = 0; done < sizes.size; ) {
-    // All known sizes share one pool, because a new worker is slow until its code is compiled.
-    const round = [...sizes].slice(done);
-    const orders = round.flatMap((users) =>
-      seeds.map((seed) => ({ server: { ...server, users }, policies: policiesOf(users), seed })),
-    );
-    const results = await simulateDays(orders, (days) =>
-      onProgress(done * seeds.length + days, sizes.size * seeds.length),
-    );
-    for (const [at, users] of round.entries()) {
-      const runs = results.slice(at * seeds.length, (at + 1) * seeds.length).flat();
-      for (const policy of policiesOf(users))
-        crowds.push({ policy, users, days: runs.filter((each) => each.policy === policy) });
-    }
-    done += round.length;
-    for (const { max, tooMany } of [OURS, PLAIN].map((policy) => capacityOf(crowds, policy)))
-      if (tooMany !== Infinity) sizes.add(Math.ceil((max + tooMany) / 2));
-  }
-  return crowds;
-}
-
-/** Simulates the days on all cores. Returns the runs of each order, in the order of `orders`. */
-async function simulateDays(
-  orders: readonly DayOrder[],
-  onProgress: (done: number) => void,
-): Promise<ComparedRun[][]> {
-  const results: ComparedRun[][] = [];
-  let failure: PlainError | undefined;
+  const add = (users: number): void => {
+    if (sizes.has(users)) return;
+    sizes.add(users);
+    for (const seed of seeds)
+      orders.push({ server: { ...server, users }, policies: policiesOf(users), seed });
+  };
+  const crowds = (): Crowd[] =>
+    [...sizes].flatMap((users) => {
+      const own = orders.filter((order) => order.server.users === users);
+      const runs = own.flatMap((order) => results.get(order)!);
+      return policiesOf(users).map((policy) => {
+        return { policy, users, days: runs.filter((each) => each.policy === policy) };
+      });
+    });
+  for (const factor of CROWD_FACTORS) add(Math.ceil(factor * server.users));
   const ending = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
-  await runPool<number, ComparedRun[]>([...orders.keys()], {
+  let failure: PlainError | undefined;
+  await runPool<DayOrder, ComparedRun[]>(orders, {
     jobs: defaultJobs(),
     timeoutMs: MAX_DAY_MS,
     worker: new URL(`./server-day.${ending}`, import.meta.url),
     signal: interruption.signal,
-    orderOf: (at) => orders[at],
-    onDone: (at, runs) => {
-      results[at] = runs;
+    orderOf: (order) => order,
+    onDone: (order, runs) => {
+      results.set(order, runs);
+      if (results.size < orders.length) return;
+      for (const { max, tooMany } of [OURS, PLAIN].map((policy) => capacityOf(crowds(), policy)))
+        if (tooMany !== Infinity) add(Math.ceil((max + tooMany) / 2));
     },
     onFailure: (_, error) => {
       failure = error;
@@ -119,7 +114,7 @@ async function simulateDays(
     },
     onProgress,
   });
-  if (failure === undefined) return results;
+  if (failure === undefined) return crowds();
   throw new NbosError(failure.code || 'experiment-failed', failure.message, failure.hint);
 }
 

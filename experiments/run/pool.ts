@@ -50,7 +50,7 @@ interface Slot<Run> {
 /**
  * Performs runs in forked processes and resolves when all have ended. A worker that dies fails its
  * run only. Workers never outlive the call: they are killed when it ends, however it ends.
- * Throws `interrupted` when the signal fires, and what `onDone` throws.
+ * `onDone` may append to `runs`. Throws `interrupted` when the signal fires, and what `onDone` throws.
  */
 export function runPool<Run, Outcome>(
   runs: readonly Run[],
@@ -174,7 +174,7 @@ class Pool<Run, Outcome> {
         this.#end(error);
       }
       this.#report();
-      this.#assign(slot);
+      for (const each of this.#slots) if (each.run === undefined) this.#assign(each);
     } else {
       this.#fail(slot, message.error);
     }
