@@ -16,7 +16,7 @@ import { reachable } from './offers.ts';
 import { planAt } from './plan.ts';
 import { awaitsLastExecutor, boundGpus } from './whole-gpus.ts';
 
-/** Finds the fewest running cells whose suspension gives a waiting cell a plan. Changes nothing. */
+/** Finds running cells whose suspension gives a waiting cell a plan. Changes nothing. */
 
 export interface Preemption {
   readonly plan: Plan;
@@ -26,6 +26,8 @@ export interface Preemption {
   /** true if all victims may be suspended now */
   readonly isDue: boolean;
 }
+
+type Trial = Pick<Preemption, 'plan' | 'victims'>;
 
 /** Index of the victims' estimated loss of time in the list that `costOf` returns. */
 const HARM = 2;
@@ -64,6 +66,7 @@ function gpuBits({ gpu }: Candidate): number {
   return gpu === -1 ? ANY_GPU : 1 << gpu;
 }
 
+/** A preemption in one place: with victims that must leave now if possible, or else in advance. */
 function preemptionAt(
   state: State,
   cell: Execution,
@@ -82,23 +85,27 @@ function preemptionAt(
   }
   const order = (a: Execution, b: Execution): number =>
     isOnNeeded(b) - isOnNeeded(a) || bySacrifice(state, a, b);
+  const reserve = ({ plan, victims }: Trial, isDue: boolean): Preemption | undefined => {
+    const planned = (plan.devices || place.host.freeDevices) | needed;
+    const gpus = victims.reduce((bits, each) => bits | devicesOf(each), planned);
+    return victims.length === 0 ? undefined : { plan, victims, isDue, gpus };
+  };
+
   const now = fewestVictims(state, cell, place, due.sort(order));
-  const isDue = now !== undefined && fitIntoHostMemory(state, cell, place.host, now.victims);
-  // A starving cell also waits for cells that cannot be suspended, until they end.
-  const mayAwait =
-    now === undefined ? willing.length > due.length : cell.turn!.urgency === URGENCY.starved;
-  const found = isDue
-    ? now
-    : mayAwait && consent === 'later' && fewestVictims(state, cell, place, willing.sort(order));
-  if (!found || found.victims.length === 0) return undefined;
-  const { plan, victims } = found;
+  if (now !== undefined && fitIntoHostMemory(state, cell, place.host, now.victims))
+    return reserve(now, true);
+
+  if (consent !== 'later') return undefined;
+  if (now === undefined && willing.length === due.length) return undefined;
+  // Only a starving cell waits for victims that the host cannot park, until they end.
+  if (now !== undefined && cell.turn!.urgency !== URGENCY.starved) return undefined;
+  const later = fewestVictims(state, cell, place, willing.sort(order));
+  if (later === undefined) return undefined;
   // A reservation keeps freed GPUs idle until a cell has enough of them. A cell that needs one
   // particular GPU, which one other cell has to itself, gains nothing from that.
-  const isOneForOne = countBits(needed) === 1 && victims.length === 1 && victims[0]!.devices !== 0;
-  if (!isDue && isOneForOne && place.gpu === -1) return undefined;
-  const planned = (plan.devices || place.host.freeDevices) | needed;
-  const gpus = victims.reduce((bits, each) => bits | devicesOf(each), planned);
-  return { plan, victims, isDue, gpus };
+  const [first, second] = later.victims;
+  const isOneForOne = countBits(needed) === 1 && second === undefined && first?.devices !== 0;
+  return isOneForOne && place.gpu === -1 ? undefined : reserve(later, false);
 }
 
 /** Takes `cells` in order until the waiting cell has a plan, then spares those that it can. */
@@ -107,7 +114,7 @@ function fewestVictims(
   cell: Execution,
   place: Candidate,
   cells: readonly Execution[],
-): Pick<Preemption, 'plan' | 'victims'> | undefined {
+): Trial | undefined {
   const lacking = lackingGpuMillis(cell, place);
   const planWithout = (victims: readonly Execution[]): Plan | undefined => {
     const freed = victims.reduce((sum, each) => sum + freedGpuMillis(each), 0);
@@ -172,7 +179,11 @@ function bySacrifice(state: State, a: Execution, b: Execution): number {
   );
 }
 
-/** The cost of a preemption, as a list that is compared lexicographically. Lower is better. */
+/**
+ * The cost of a preemption, as a list that is compared lexicographically. Lower is better. Now
+ * beats later, and no harm beats any. The harm counts for more where the cell must first load its
+ * state or migrate, or where others await the GPU, since the victims then stay out for longer.
+ */
 function costOf(
   state: State,
   cell: Execution,

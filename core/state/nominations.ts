@@ -23,11 +23,22 @@ export function setNomination(state: State, cell: Execution, next: Nomination | 
 }
 
 /** The other waiting cells whose nominations on this host `cell` must respect. */
-export function rivalsOn({ nominees, queue }: State, host: Host, cell: Execution): Execution[] {
-  return nominees.filter((other) => {
-    const { plan, isDue } = other.nomination!;
-    return plan.host === host.id && other !== cell && (isDue || queue.compare(other, cell) < 0);
-  });
+export function rivalsOn(state: State, host: Host, cell: Execution): Execution[] {
+  return state.nominees.filter(
+    (other) =>
+      other.nomination!.plan.host === host.id && other !== cell && !mayPass(state, cell, other),
+  );
+}
+
+/**
+ * Whether `cell` may take GPUs that `nominee` has reserved. Whole GPUs have stood idle for the
+ * nominee, so lower recent usage, which changes all the time, is not enough to take them.
+ */
+function mayPass({ queue }: State, cell: Execution, nominee: Execution): boolean {
+  const { plan, isDue } = nominee.nomination!;
+  if (isDue || queue.compare(nominee, cell) < 0) return false;
+  const [own, other] = [cell.turn!, nominee.turn!];
+  return plan.claim !== undefined || own.priority > other.priority || own.urgency < other.urgency;
 }
 
 /** The host's GPUs that are reserved for other cells than `cell`, as a bit set. */

@@ -47,7 +47,7 @@ export interface Nomination {
   readonly gpus: number;
   /**
    * true once the victims are being suspended: the GPUs are then closed to every other cell. Until
-   * then they are closed only to cells further back in the queue, and the plan may change.
+   * then a cell ahead in the queue may take them (see `mayPass`), and the plan may change.
    */
   readonly isDue: boolean;
 }

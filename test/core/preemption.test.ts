@@ -1,11 +1,13 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
+import { fair } from '../../core/policies/fair.ts';
 import { shared } from '../../core/policies/shared.ts';
 import { delayOf } from '../../core/state/execution.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor } from '../../sim/policy-file.ts';
-import { modelsOf } from '../../sim/scenarios.ts';
+import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
+import { synthesize } from '../../traces/synthesize/index.ts';
 import { type Notebook, traceOf } from '../sim/fair-share-kit.ts';
 import { markCells } from '../sim/live-cells.ts';
 import { SuspensionsServe } from '../support/suspensions-serve.ts';
@@ -65,5 +67,22 @@ for (const [kind, whole] of [
     const [, large, small] = delaysS(day, [0, ...whole], { gpusPerHost: 2 });
     assert.ok(large! < 10 && small! > 5, `${large} s and ${small} s`);
   });
+
+test('in a crowded class, reserved whole GPUs do not pass from cell to cell as usage changes', () => {
+  for (const seed of [1, 2, 3]) {
+    const trace = synthesize({ profile: 'class', sessions: 10, hours: 4, seed });
+    const server = { hosts: 1, gpusPerHost: 2, gpuSizeMb: 16_000, replicas: 1 };
+    const config = configFor(fair, { ...SCENARIOS.fixed, ...server }, { seed });
+    const delays: number[] = [];
+    new Engine(trace, fair, config, {
+      before() {},
+      after(_, effects) {
+        for (const each of effects) if (each.kind === 'reply') delays.push(delayOf(each.execution));
+      },
+    }).advance(Infinity, Infinity);
+    const p99 = delays.sort((a, b) => a - b)[Math.floor(delays.length * 0.99)]!;
+    assert.ok(p99 < 240_000, `seed ${seed}: ${p99} ms`);
+  }
+});
 
 test.run();
