@@ -130,6 +130,16 @@ export function runSpan(cell: PastCell): readonly [fromMs: number, untilMs: numb
   return [untilMs - ranMs - lostMs, untilMs];
 }
 
+/** Whether any cell was suspended. `runSpan` is then wrong about when it ran. */
+export function hasSuspended(cells: Iterable<PastCell>): boolean {
+  for (const { steps } of cells) if (steps[STEP.suspended]! > 0) return true;
+  return false;
+}
+
+export const ORDER_UNKNOWN =
+  'The record has how long each cell was suspended, but not when: ' +
+  'such a cell is shown as waiting first and running last.';
+
 /** A cell of which only the submission is known so far. */
 export function submittedCell(
   asked: Pick<PastCell, 'session' | 'cell' | 'submittedAt' | 'need'>,

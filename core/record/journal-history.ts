@@ -6,6 +6,8 @@ import { countBits } from '../state/host.ts';
 import { copyVector, type ResourceVector } from '../state/resources.ts';
 import {
   type History,
+  hasSuspended,
+  ORDER_UNKNOWN,
   type PastCell,
   type PastHost,
   type PastSession,
@@ -307,6 +309,7 @@ class PartReader {
   }
 
   #missing(): string {
+    if (hasSuspended(this.#cells)) return ORDER_UNKNOWN;
     if (this.#matcher === undefined)
       return 'The journal does not say where standby replicas were, or why a host was refused.';
     const { uncertain } = this.#matcher;

@@ -3,7 +3,15 @@ import { join } from 'node:path';
 import { hostTypesOf, recordedConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { type ReportName, SUMMARY_COLUMNS } from '../../core/record/columns.ts';
-import type { History, Level, PastCell, PastHost, PastSession } from '../../core/record/history.ts';
+import {
+  type History,
+  hasSuspended,
+  type Level,
+  ORDER_UNKNOWN,
+  type PastCell,
+  type PastHost,
+  type PastSession,
+} from '../../core/record/history.ts';
 import { STEPS } from '../../core/state/execution.ts';
 import type { ResourceVector } from '../../core/state/resources.ts';
 import type { Summary } from '../../sim/record/summary.ts';
@@ -54,7 +62,7 @@ export async function readHistory(folder: string): Promise<RunHistory> {
     sessions,
     cells,
     levels,
-    missing: missingText(hasCells, isWhole),
+    missing: isWhole && hasSuspended(cells) ? ORDER_UNKNOWN : missingText(hasCells, isWhole),
     hasCells,
     summary,
   };

@@ -258,7 +258,15 @@ for (const release of ['19b1e0f4', '06108c82'])
   test(`${release}: a run on shared GPUs, of a trace with their memory, opens as recorded`, () =>
     inFolder(async (dir) => {
       const trace = dataFile(`releases/${release}/recorded-class`);
-      await explainsAsRecorded(copied(dir, release, 'shared'), '--trace', trace);
+      const run = copied(dir, release, 'shared');
+      await explainsAsRecorded(run, '--trace', trace);
+      const [{ at }, { epochMs, cells }] = [await viewed(run, false), await readHistory(run)];
+      const inUse = [];
+      for (const { endedAt } of cells) {
+        const { totals } = await at(epochMs + endedAt - 500);
+        inUse.push(totals.boundGpus / totals.gpus);
+      }
+      assert.ok(Math.max(...inUse) > 0 && Math.max(...inUse) <= 1, String(inUse));
     }));
 
 test.run();

@@ -25,6 +25,7 @@ export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): 
   const running = active.filter(({ status }) => status === 'running');
   const sum = (values: readonly number[]): number => values.reduce((all, each) => all + each, 0);
   const level = history.levels.find((each) => each.at >= at) ?? history.levels.at(-1);
+  const gpus = sum(up.map(({ gpuMillis }) => gpuMillis)) / 1000;
   // Hide the host or notebook list if the run did not record its data: it would wrongly look idle.
   const unrecorded: View['unrecorded'][number][] = [];
   if (level !== undefined || running.some(({ host }) => host === '')) unrecorded.push('hosts');
@@ -36,8 +37,9 @@ export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): 
     unrecorded,
     policy: history.policy,
     totals: level ?? {
-      gpus: sum(up.map(({ gpuMillis }) => gpuMillis)) / 1000,
-      boundGpus: sum(running.map(({ gpus }) => gpus)),
+      gpus,
+      // Cells that shared a GPU are each recorded with a whole one.
+      boundGpus: Math.min(gpus, sum(running.map((cell) => cell.gpus))),
       demandedGpus: sum(notebooks.map(({ gpus }) => gpus)),
       hosts: up.length,
       notebooks: notebooks.length,

@@ -123,7 +123,11 @@ function samplesOf(changes: Change[], fromMs: number, untilMs: number): Sample[]
   let now = fromMs;
   const advance = (to: number): void => {
     if (to <= now) return;
-    for (const sum of SUMS) sums[sum] += rates[sum] * (to - now);
+    for (const sum of SUMS) {
+      // Cells that shared a GPU are each recorded with a whole one.
+      const max = sum === 'demandedGpuMs' ? rates[sum] : rates.provisionedGpuMs;
+      sums[sum] += Math.min(max, rates[sum]) * (to - now);
+    }
     now = to;
   };
   let next = 0;
