@@ -101,6 +101,8 @@ class LibraryTables:
         self.after_import: list[Callable[[], None]] = []
         # Called after each import, even if the number of modules is the same, as after a reload.
         self.after_import_or_reload: list[Callable[[], None]] = []
+        # Given the name of each module, nested or not. What it returns is called after the import.
+        self.around_module: Callable[[str], Callable[[], None] | None] = lambda name: None
 
     def start(self, ignored_packages: frozenset) -> None:
         """Of the modules that are loaded already, only namespaces and classes are watched."""
@@ -272,18 +274,25 @@ def watch_imports(on_begin: Callable[[], None], on_end: Callable[[], None]) -> N
     main, depth = threading.main_thread().ident, [0]
 
     class Watching(machinery._ModuleLockManager):
+        after: Callable[[], None] | None = None
+
         def __enter__(self) -> None:
             super().__enter__()
             if threading.get_ident() == main:
                 if depth[0] == 0:
                     on_begin()
                 depth[0] += 1
+                with noting(MAY_LOSE_SETTINGS):
+                    self.after = LIBRARIES.around_module(self._name)
 
         def __exit__(self, *raised: object) -> None:
             super().__exit__(*raised)
             if threading.get_ident() != main:
                 return
             try:
+                if self.after:
+                    with noting(MAY_LOSE_SETTINGS):
+                        self.after()
                 if depth[0] == 1:
                     with noting(MAY_LOSE_SETTINGS):
                         on_end()

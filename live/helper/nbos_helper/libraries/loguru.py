@@ -18,6 +18,15 @@ class Sinks:
         return {} if core is None else {'core': core}
 
     @staticmethod
+    def set_aside() -> dict:
+        """Returns what `take` does, and leaves the logger as it was after Loguru's import."""
+        if value := Sinks.take():
+            logger = sys.modules['loguru'].logger
+            logger._core = type(value['core'])()
+            logger.add(sys.stderr)
+        return value
+
+    @staticmethod
     def give(value: dict) -> None:
         logger = sys.modules['loguru'].logger
         logger._core = value['core']

@@ -9,6 +9,7 @@ import contextlib
 import functools
 import inspect
 import logging
+import os
 import sys
 import types
 import warnings
@@ -154,6 +155,16 @@ class LogHandlers:
             for handler in handlers:
                 if isinstance(handler, logging.Handler):
                     logger.addHandler(handler)
+
+    @staticmethod
+    def resume_files() -> None:
+        """Call after an import that may have emptied the handlers' files, or closed them."""
+        for handlers in LogHandlers.take().values():
+            for each in handlers:
+                if isinstance(each, logging.FileHandler) and each.stream is None:
+                    vars(each).update(mode='a', _closed=False)
+                elif isinstance(each, logging.FileHandler) and each.stream.seekable():
+                    each.stream.seek(0, os.SEEK_END)
 
 
 @place(LAST_ERROR)

@@ -43,7 +43,7 @@ REPEATED = {
 }
 # Functions whose effect is read back and saved, wherever they are called.
 READ_BACK = {
-    r'\w+': r'setLevel set_verbosity\w* register_\w*hook',
+    r'\w+': r'set_verbosity\w* register_\w*hook',
     'IPython': r'register_\w*magic\w*',
     'dask': 'set',
     'datasets': REPEATED['datasets'],
@@ -152,7 +152,9 @@ def is_repeatable_magic(name: object = None, line: object = None, *_: object) ->
 def needs_no_note(path: str) -> bool:
     """The generators of tested libraries are saved, or they pin the kernel."""
     is_seed = 'seed' in path.lower() and path.partition('.')[0] in TESTED
-    return is_seed or is_listed(path, READ_BACK) or is_listed(path, ON_OBJECTS)
+    # The logger may be a variable of the user's module, which `is_listed` rejects.
+    is_level = path.endswith('.setLevel')
+    return is_seed or is_level or is_listed(path, READ_BACK) or is_listed(path, ON_OBJECTS)
 
 
 def only_looks(node: ast.AST) -> bool:

@@ -6,25 +6,27 @@ import contextlib
 import importlib
 import sys
 import types
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from ..buffers.blobs import BlobRefused
 from ..gpu.cards import CARDS
 from ..kernel import HELPER, no_output
+from ..libraries.loguru import Sinks
 from ..library_tables import LIBRARIES
 from ..namespace.apply import LoadActs, apply_state, unit_to_retry
 from ..namespace.units import is_output
 from ..naming import module_names
 from ..problems import ImportRefused, error_text, noting
 from ..process.ambient import Imports, keeping_settings, without_repeated_effects
+from ..process.attached import LogFilters, LogHandlers, ModuleValues
 from ..process.import_guard import IMPORT_GUARD, stamp_at
 from ..process.module_edits import follow_edits
 from ..process.own_modules import (
     OWN_VALUES, OwnValues, modules_with_waiting_values, place_waiting_values, variable_name,
 )
 from ..process.recorded import REGISTRY
-from ..process.repeated_imports import not_imported
+from ..process.repeated_imports import NOT_IMPORTED, not_imported
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.world import Sources, listed
@@ -32,7 +34,8 @@ from .progress import refusing_imports
 from .records import TRACKER, attach_loaded
 
 FAILED = '%s could not be loaded in this process (%s). %s'
-WAITS = '%s will be loaded when you run `import %s`. That is left to you, because %s.'
+WAITS = ('%s will be loaded when you run `import %s`. That is left to you, because %s. '
+         'Your import runs the module again and may overwrite its files, so copy them first.')
 RETURNS = 'The saved values are kept: remove the cause, and the next cell has them.'
 AFTER_SLEEP = 'The saved values are kept: remove the cause, run `nbos sleep`, and then a cell.'
 STAND_INS = ('Until then, a new import provides %s. Changes inside these temporary values are '
@@ -137,7 +140,23 @@ def retry_after_import() -> None:
             load_again(set(failed_records()))
 
 
+def keep_settings_around(name: str) -> Callable[[], None] | None:
+    """On a plain kernel the import of a waiting module does nothing, so its settings are undone."""
+    if name not in NOT_IMPORTED or name in sys.modules or IMPORT_GUARD.thread is not None:
+        return None
+    back = contextlib.ExitStack()
+    back.enter_context(keeping_settings())
+    back.callback(LogHandlers.resume_files)
+    if sinks := Sinks.set_aside():
+        back.callback(Sinks.give, sinks)
+    for place in (LogHandlers, LogFilters, ModuleValues):
+        if value := place.take():
+            back.callback(place.give, value)
+    return back.close
+
+
 LIBRARIES.after_import_or_reload.append(retry_after_import)
+LIBRARIES.around_module = keep_settings_around
 
 
 def load_again(records: set[Any]) -> None:
