@@ -84,9 +84,12 @@ export function shortageOf(state: PinFields): string {
   return [...clause('disk', 'disk space'), ...clause('memory', 'memory')].join('; ');
 }
 
-/** Sentences on what a kernel lacks after hibernation. */
+/** Sentences on what a kernel lacks after hibernation. Values behind an import are saved. */
 export function lossesInSleep(state: Held): string[] {
-  const lost = allHeldBy(state);
+  const lost = allHeldBy({
+    ...pinFieldsOf(pinsOf(state).filter(({ kind }) => kind !== 'import')),
+    unreplicated: state.unreplicated,
+  });
   return [
     lost && `Lost in hibernation: ${lost}.`,
     listed('Restored without their autograd graph', graphHolders(state)),

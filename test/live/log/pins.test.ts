@@ -1,6 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { savingStatus } from '../../../live/api/saving-status.ts';
+import { lossesInSleep } from '../../../live/log/losses.ts';
 import {
   caveatsOf,
   graphHolders,
@@ -77,6 +78,15 @@ test('only verified variables count as saved, and the worst state wins', () => {
   assert.is(pinnedBy('lag', 'activity'), 'pinned');
   assert.is(pinnedBy('activity', 'unverified'), 'failed');
   assert.is(pinnedBy('unverified', 'unrecorded'), 'not-saved');
+});
+
+test('a module that waits for its import is not called lost in hibernation', () => {
+  const state = {
+    pinned: ['the import of tracking writes to run.log', 'a thread runs'],
+    pinKinds: ['import', 'activity'],
+    unreplicated: [],
+  };
+  assert.equal(lossesInSleep(state), ['Lost in hibernation: a thread runs.']);
 });
 
 test.run();
