@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import dis
-from collections.abc import Iterable, Iterator
-from functools import lru_cache, partial
-from types import CodeType, FunctionType
+from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache, partial, singledispatchmethod
+from types import CodeType, FunctionType, MappingProxyType
 from typing import Any, NamedTuple
 
+from ..library_tables import namespace_of
 from ..namespace.salvage import can_change
 from ..naming import is_users_module
 
@@ -121,6 +122,22 @@ def changing_cells(function: FunctionType) -> dict[str, object]:
             if can_change(each) or name in assigned_cells(function.__code__)}
 
 
+def cache_of(value: Any) -> Mapping | None:
+    """The cache that a library's decorator shows as an attribute, as that of cachetools does."""
+    names = namespace_of(value)
+    if '__wrapped__' not in names or not issubclass(type(names.get('cache')), Mapping):
+        return None
+    is_users = type(value) is FunctionType and is_users_module(value.__globals__.get('__name__'))
+    return None if is_users else names['cache']
+
+
+def dispatcher_of(value: Any) -> Any:
+    """The function of `functools.singledispatch` that this is or has, or None."""
+    value = value.dispatcher if type(value) is singledispatchmethod else value
+    is_one = type(value) is FunctionType and type(vars(value).get('registry')) is MappingProxyType
+    return value if is_one and 'register' in vars(value) else None
+
+
 def state_of(value: Any, text: Text) -> Iterator[tuple[str, object]]:
     """(part, value) for all that calls of a function can change in it.
 
@@ -130,6 +147,8 @@ def state_of(value: Any, text: Text) -> Iterator[tuple[str, object]]:
     if type(value) is FunctionType and not (
             value.__closure__ or value.__defaults__ or value.__kwdefaults__ or vars(value)):
         return
+    if (cache := cache_of(value)) is not None:
+        yield f'{STATE}0 cache results', cache
     for at, function in enumerate(layers_of(value)):
         defaults = {**positional_defaults(function), **(function.__kwdefaults__ or {})}
         tables = {
@@ -146,6 +165,13 @@ def state_of(value: Any, text: Text) -> Iterator[tuple[str, object]]:
 def put_state(value: Any, part: str, held: object, checksum: int) -> None:
     """Does nothing if an edit has removed the part."""
     at, kind, name = part.removeprefix(STATE).split(' ', 2)
+    if kind == 'cache' and (former := cache_of(value)) is not None:
+        value.cache = held
+        for cell in [key for key, each in enclosed_by(value).items() if each is former]:
+            put_in_function(value, cell, held)
+    if kind == 'dispatch' and (dispatcher := dispatcher_of(value)) and isinstance(held, dict):
+        for cls, implementation in held.items():
+            dispatcher.register(cls, implementation)
     for function in layers_of(value)[int(at):][:1]:
         if kind == 'attribute':
             vars(function)[name] = held

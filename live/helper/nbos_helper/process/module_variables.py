@@ -23,12 +23,15 @@ from typing import Any
 from ..library_tables import LIBRARIES, namespace_of
 from ..namespace.salvage import can_change
 from ..naming import (
-    full_name, is_made_by_hand, is_users_module, module_names, modules_stamp, type_name,
+    full_name, is_importable, is_made_by_hand, is_users_module, module_names, modules_stamp,
+    type_name,
 )
-from ..pickling.caches import is_data, results_of
+from ..pickling.caches import is_data
 from ..pickling.made_again import Plain
 from .ambient import START
-from .module_holders import Text, state_of, stateful_closures
+from .module_holders import (
+    MAX_LAYERS, STATE, Text, cache_of, dispatcher_of, state_of, stateful_closures,
+)
 from .portable import CODE, module_of
 
 METHODS = (types.BuiltinMethodType, types.MethodType, types.MethodWrapperType)
@@ -41,8 +44,7 @@ ALIKE = frozenset(
     'typing typing_extensions enum types.GenericAlias types.UnionType re.Pattern logging.Logger'
     ' _thread.lock _thread.RLock ctypes.CDLL'.split())
 CACHED_FUNCTION = type(functools.cache(id))
-# A cache with more results than this only saves time.
-MOST_CACHED = 8
+GENERIC_METHOD = functools.singledispatchmethod
 # In a portable expression: the attributes after the import, and whether a call follows them.
 ATTRIBUTES = re.compile(r'import_module\([^)]*\)\.([\w.]+)(\(?)')
 
@@ -103,6 +105,11 @@ class Imported:
         self.name, self.spec = name, spec
         is_same_run = earlier is not None and earlier.spec is spec
         self.text: Text = earlier.text if earlier and is_same_run else text_of(name)
+        # What the import has registered with each function of `functools.singledispatch`.
+        self.dispatched: dict[tuple[str, str], dict] = (
+            earlier.dispatched if earlier and is_same_run else
+            {(cls, key): dict(dispatcher.registry) for cls, key, value in members_of(name)
+             if (dispatcher := dispatcher_of(value))})
         # The id of each member's last saved value. A reload keeps members that it does not assign.
         self.saved: dict[tuple[str, str], int] = {}
         # The members that are saved even when they get a function, as `activation = None` may.
@@ -141,6 +148,17 @@ class Imported:
             if key[:2] != '__':
                 yield cls, key, value
 
+    def registrations(self) -> Iterator[tuple[tuple[str, str, str], dict]]:
+        """What was registered after the import, under the key by which it is saved."""
+        names = module_names(sys.modules.get(self.name))
+        for (cls, key), before in self.dispatched.items():
+            dispatcher = dispatcher_of((namespace_of(names.get(cls)) if cls else names).get(key))
+            if dispatcher and (cls or is_defined_in(self.name, dispatcher)):
+                added = {kind: each for kind, each in dispatcher.registry.items()
+                         if before.get(kind) is not each and not is_of_import(each)}
+                if added:
+                    yield (self.name, cls, f'{key}:{STATE}0 dispatch registry'), added
+
     def is_saved(self, cls: str, key: str, value: object) -> bool:
         is_made = self.has_made(value)
         if is_made and (id(value) in self.unsavable or id(value) in self.of_libraries):
@@ -161,7 +179,8 @@ IMPORTED: dict[str, Imported] = {}
 def is_defined_in(name: str, value: Any) -> bool:
     """Whether this is a function, and not one that the module has only imported."""
     if type(value) is not types.FunctionType:
-        return type(value) in (staticmethod, classmethod)
+        return type(value) in (staticmethod, classmethod) or (
+            cache_of(value) is not None and namespace_of(value).get('__module__') == name)
     home = module_names(sys.modules.get(value.__module__))
     return value.__module__ == name or home.get(value.__name__) is not value
 
@@ -240,7 +259,7 @@ def is_saved_with_module(text: str) -> bool:
         elif name not in IMPORTED or issubclass(type(value), enum.Enum):
             return False
         elif is_code(value):
-            return bool(found[2]) and is_users_function(value)
+            return bool(found[2]) and (is_users_function(value) or type(value) is GENERIC_METHOD)
         else:
             return is_users_object(value) or IMPORTED[name].is_saved(cls, key, value)
     return False
@@ -253,20 +272,26 @@ def is_users_function(function: Any) -> bool:
         getattr(function, '__module__', None))
 
 
-def loses_cached_objects(function: Any, named: set[int]) -> bool:
-    """Whether a loader has objects with state in its `functools.cache`, which is not saved.
+def filled_cache(value: Any) -> object:
+    """The user's `functools.cache` in or under this function, if it has results. None is saved."""
+    for _ in range(MAX_LAYERS):
+        if type(value) in (staticmethod, classmethod, property):
+            value = value.fget if type(value) is property else value.__func__
+        elif type(value) is types.FunctionType:
+            value = vars(value).get('__wrapped__')
+        else:
+            break
+    if type(value) is not CACHED_FUNCTION or not value.cache_info().currsize:
+        return None
+    is_named = hasattr(value, '__qualname__')
+    is_libraries = is_named and not is_users_function(value) and is_importable(value)
+    return None if is_libraries or value.__module__ == '__main__' else value
 
-    An array or a table counts if a variable names it, because cells then often change it.
-    """
-    function = function.__func__ if type(function) in (staticmethod, classmethod) else function
-    if type(function) is not CACHED_FUNCTION or function.cache_info().currsize > MOST_CACHED:
-        return False
-    return is_users_function(function) and any(
-        has_state(each) or can_change(each) and not is_alike(each) and (
-            id(each) in named or not is_data(each) or isinstance(each, (list, dict, set)))
-        for _, result in results_of(function)
-        for each in (result[:MOST_CACHED] if type(result) is tuple else (result,))
-        if not is_code(each))
+
+def is_of_import(function: Any) -> bool:
+    """Whether a module defines and registers it under a name that it uses again, such as `_`."""
+    return (type(function) is types.FunctionType and function.__module__ != '__main__'
+            and '<' not in function.__qualname__ and not is_importable(function))
 
 
 def is_essential(value: Any) -> bool:

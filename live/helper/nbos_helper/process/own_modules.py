@@ -5,7 +5,6 @@ import re
 import sys
 from typing import Any
 
-from ..kernel import HELPER
 from ..pickling.whole import can_travel
 from ..problems import Problems, noting
 from ..support import MODULE_VARIABLES, place
@@ -14,7 +13,7 @@ from .attached import ModuleValues
 from .module_edits import LOADED, text_of_run
 from .module_holders import STATE, held_by, ids_within, put_held, put_state
 from .module_variables import (
-    IMPORTED, has_thread, is_of_enum, loses_cached_objects, members_of, note_imports,
+    IMPORTED, filled_cache, has_thread, is_of_enum, members_of, note_imports,
 )
 from .portable import module_of
 from .repeated_imports import is_unavailable
@@ -26,10 +25,10 @@ TEXT = '__nbos_text__'
 # A standby repeats reloads, which reset a module. This entry changes with each reload,
 # so that the standby then gets the values again, even if they are the same as before.
 LAST_CALL = '__nbos_last_call__'
-# The functions whose cached objects a new process lacks.
+# The functions whose cached results a new process lacks.
 CACHING = '__nbos_caching__'
-UNCACHED = '`%s.%s` creates its cached object again in this process, so changes may be lost'
-ONLY_IN_VARIABLES = 'only variables that hold the old object keep them'
+UNCACHED = ('these functions have lost their cached results in this process, so a call may '
+            'return another value or object than before')
 # The objects that the import has made, and that cannot be saved.
 UNSAVED = '__nbos_unsaved__'
 MADE_ANEW = 'the import has made %s anew in this process, without later changes'
@@ -43,12 +42,14 @@ class OwnValues:
     unplaced: dict[tuple, object] = {}
     # The names of the objects that the last `take` has left out, because they cannot be saved.
     unsaved: list[str] = []
+    # The cached functions that are in a note of this process.
+    uncached: set[str] = set()
 
     @staticmethod
     def take():
         OwnValues.unplaced = {key: each for key, each in OwnValues.unplaced.items()
                               if key[0] not in sys.modules}
-        found, held, others, unsaved = {}, {}, {}, {}
+        found, held, caches, unsaved = {}, {}, {}, {}
         note_imports()
         for name, imported in list(IMPORTED.items()):
             for cls, key, value in imported.members():
@@ -58,19 +59,20 @@ class OwnValues:
                 elif id(value) in imported.unsavable and imported.has_made(value):
                     if ':' not in key or id(value) not in unsaved:
                         unsaved[id(value)] = name, cls, key
-                else:
-                    others[name, cls, key] = value
             for cls, key, value in members_of(name):
+                if cache := filled_cache(value):
+                    if id(cache) not in caches or cache.__module__ == name:
+                        caches[id(cache)] = name, cls, key
                 for part, each in held_by(value).items():
                     held[name, cls, f'{key}:{part}'] = each
         MODULE_VARIABLES.clear()
         MODULE_VARIABLES.update(found)
-        shared = ids_within(found.values()) if held or others else set()
+        shared = ids_within(found.values()) if held else set()
         found.update((key, each) for key, each in held.items() if id(each) in shared)
-        named = notebook_ids() | shared if others else shared
-        for (name, cls, key), function in others.items():
-            if loses_cached_objects(function, named):
-                found.setdefault((name, '', CACHING), []).append(variable_name((cls, key)))
+        for imported in list(IMPORTED.values()):
+            found.update(imported.registrations())
+        for key in caches.values():
+            found.setdefault((key[0], '', CACHING), []).append(variable_name(key[1:]))
         OwnValues.unsaved = sorted(map(variable_name, unsaved.values()))
         for key in unsaved.values():
             found.setdefault((key[0], '', UNSAVED), []).append(variable_name(key))
@@ -117,9 +119,11 @@ class OwnValues:
                     put_value(name, cls, key, each, shared)
 
 
-def notebook_ids() -> set[int]:
-    return {id(value) for name, value in list(HELPER.shell.user_ns.items())
-            if str(name)[:1] != '_' and name not in HELPER.excluded}
+def note_uncached(names: list[str]) -> None:
+    """Adds to the one note that is due."""
+    if fresh := [f'`{each}`' for each in names if each not in OwnValues.uncached]:
+        OwnValues.uncached.update(names)
+        Problems.others[UNCACHED] = ', '.join(filter(None, [Problems.others.get(UNCACHED), *fresh]))
 
 
 def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> None:
@@ -129,8 +133,7 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
         LOADED[name] = value
         return
     if key == CACHING:
-        for each in value:
-            Problems.others.setdefault(UNCACHED % (name, each), ONLY_IN_VARIABLES)
+        note_uncached([f'{name}.{each}' for each in value])
         return
     if key == UNSAVED:
         listed = ', '.join(f'`{each}`' for each in value)
