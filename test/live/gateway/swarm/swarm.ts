@@ -665,11 +665,25 @@ export class Swarm {
     }
   }
 
-  async #until(holds: () => boolean, what: string): Promise<void> {
+  async #until(holds: () => boolean, what: string, hasWaitedForPlan = false): Promise<void> {
     for (let waitMs = 5; !holds(); waitMs = Math.ceil(waitMs * 1.3)) {
-      assert.ok(waitMs < 30_000, `never: ${what}`);
+      if (waitMs >= 30_000) {
+        const plannedMs = hasWaitedForPlan ? 0 : this.#plannedWaitMs;
+        assert.ok(plannedMs > 0, `never: ${what}`);
+        await pause(plannedMs);
+        return this.#until(holds, what, true);
+      }
       await pause(waitMs);
     }
+  }
+
+  /** How long cells still wait by design, as for a notebook that counts as in use. */
+  get #plannedWaitMs(): number {
+    const { queue, now } = this.#controlPlane.loop.core.state;
+    const ends = queue
+      .inOrder()
+      .map(({ wait }) => (wait?.reason === 'memory' && wait.timer?.at) || 0);
+    return Math.max(now, ...ends) - now;
   }
 
   get #hasLostHosts(): boolean {
