@@ -69,6 +69,8 @@ export class SimCluster {
   private readonly datasetReady = new Map<number, number>();
   /** by host: when its network link finishes the state transfers in progress */
   private readonly linkFreeAt = new Map<number, number>();
+  /** each joining container's part of its host's link to the store */
+  readonly reads = new Map<number, { host: number; readMs: number; endsAt: number }>();
   /** for each session: 1 if its kernel's variables were not saved after its latest cell, else 0 */
   private readonly isUnsaved: Uint8Array;
   /**
@@ -250,11 +252,22 @@ export class SimCluster {
       const readMs = this.latencies.stateReadMs(bytes, session, cell, attempt);
       const linkMs = (this.linkFreeAt.get(effect.host) ?? 0) - now - migrationMs;
       stateReadMs = Math.max(starts, linkMs) + readMs;
-      if (this.config.sharedLinks)
-        this.linkFreeAt.set(effect.host, now + migrationMs + Math.max(0, linkMs) + readMs);
+      if (this.config.sharedLinks) {
+        const endsAt = now + migrationMs + Math.max(0, linkMs) + readMs;
+        this.linkFreeAt.set(effect.host, endsAt);
+        this.reads.set(container, { host: effect.host, readMs, endsAt });
+      }
     }
     this.joins.set(container, { migrationMs, stateReadMs });
     this.push(now + migrationMs + stateReadMs, KIND.replicaJoined, container);
+  }
+
+  /** Frees the link's time that a crashed container has not used for reading its state. */
+  cancelRead(container: number, now: number): void {
+    const read = this.reads.get(container);
+    const freeAt = read && this.linkFreeAt.get(read.host);
+    if (read === undefined || freeAt === undefined) return;
+    this.linkFreeAt.set(read.host, freeAt - Math.max(0, Math.min(read.readMs, read.endsAt - now)));
   }
 
   /** Simulates waking a hibernated replica: its process starts and loads the kernel's variables. */

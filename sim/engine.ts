@@ -185,6 +185,7 @@ export class Engine {
       case KIND.replicaJoined: {
         const parts = this.cluster.joins.get(a)!;
         this.cluster.joins.delete(a);
+        this.cluster.reads.delete(a);
         this.dispatch({ kind: 'replica-joined', at, container: a, ...parts });
         break;
       }
@@ -436,7 +437,9 @@ export class Engine {
       own.push(active.container);
     }
     if (own.length === 0) return;
-    this.dispatch({ kind: 'container-lost', at, container: own[choice % own.length]! });
+    const container = own[choice % own.length]!;
+    this.cluster.cancelRead(container, at);
+    this.dispatch({ kind: 'container-lost', at, container });
   }
 
   private scheduledFault(index: number, at: number): void {

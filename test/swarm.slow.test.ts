@@ -2,8 +2,8 @@
 
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { counts, KINDS, run, runWithAgents } from './random-play.ts';
-import { randomGpuRun, randomRun } from './random-run.ts';
+import { counts, KINDS, run, runWithAgents, runWithFairShare } from './random-play.ts';
+import { randomGpuRun, randomRun, randomSharingRun } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
 
 /** The runs of a new site, which are 7 in each round. */
@@ -40,6 +40,9 @@ test('no host is started for a cell whose kernel is too large for it', () =>
 
 test('a strict queue does not hold back the notebooks whose GPUs its head waits for', () =>
   run(randomRun(796_927_440)));
+
+test('reads of crashed containers do not clog the link to the store for ever', () =>
+  runWithFairShare(randomSharingRun(824_063_744)));
 
 test('a parked process moves rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));
