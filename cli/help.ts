@@ -19,6 +19,7 @@ export const SHORT_HELP = [
   '',
   ...Object.entries(FIRST).map(([name, summary]) => `  nbos ${name.padEnd(9)} ${summary}`),
   '',
+  'Every command takes --json and --quiet. nbos --version prints the version.',
   'nbos --help --all lists every command, and nbos COMMAND --help shows its options.',
 ].join('\n');
 
