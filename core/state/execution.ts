@@ -180,7 +180,7 @@ export function usesContainer(execution: Execution, id: number): boolean {
   return execution.host !== -1 && (execution.parts?.some((part) => part.container === id) ?? false);
 }
 
-function newExecution(slot: number): Execution {
+export function newExecution(slot: number): Execution {
   return {
     slot,
     id: -1,

@@ -1,7 +1,7 @@
 import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
-import { type Execution, isUnderWay, type Sharing } from './execution.ts';
+import { type Execution, isUnderWay, newExecution, type Sharing } from './execution.ts';
 import type { TrackedProcess } from './gpu.ts';
 import type { Host } from './host.ts';
 import type { Marks } from './marks.ts';
@@ -117,7 +117,9 @@ export function restoreState(state: State, source: Snapshot): void {
   for (const container of copy.containers) state.containers.set(container.id, container);
   state.nextContainer = copy.nextContainer;
   for (const session of copy.sessions) state.sessions.push(session ?? undefined);
-  state.executions.slots.push(...copy.executions.slots);
+  // JSON omits undefined fields. Restoring them keeps the order of fields, which effects show.
+  for (const stored of copy.executions.slots)
+    state.executions.slots.push(Object.assign(newExecution(stored.slot), stored));
   state.executions.free.push(...copy.executions.free);
   state.executions.nextId = copy.executions.nextId;
   state.executions.nextTicket = copy.executions.nextTicket;
