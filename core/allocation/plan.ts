@@ -57,7 +57,10 @@ export function hasCapacity(state: State, cell: Execution, place: Candidate, pla
   return canShare(host, gpu) && blockers.length === 0;
 }
 
-/** A suspended cell also resumes on a host that is being drained. */
+/**
+ * Whether a suspended cell may try to resume: its host's last refusal has expired, it is within its
+ * quota, and the host is not suspected of failure. Draining the host does not prevent it.
+ */
 function mayResume({ now, hosts }: State, { turn, isOverQuota, ranOn }: Execution): boolean {
   return now >= turn!.refusedUntil && !isOverQuota && !hosts[ranOn]!.isSuspect;
 }

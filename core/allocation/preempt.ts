@@ -108,7 +108,10 @@ function preemptionAt(
   return isOneForOne && place.gpu === -1 ? undefined : reserve(later, false);
 }
 
-/** Takes `cells` in order until the waiting cell has a plan, then spares those that it can. */
+/**
+ * Picks victims greedily: adds running `cells` in order until the waiting cell would fit without
+ * them, then drops each victim that turns out to be unnecessary. Undefined if it never fits.
+ */
 function fewestVictims(
   state: State,
   cell: Execution,

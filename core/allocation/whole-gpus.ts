@@ -89,7 +89,7 @@ export function isOpen({ state, isSuspect }: Host): boolean {
   return state === 'up' && !isSuspect;
 }
 
-/** The particular GPUs that the cell needs in this place, as a bit set; 0 if any will do. */
+/** The specific GPUs that the cell needs on the candidate's host, as a bit set; 0 for any. */
 export function boundGpus(state: State, cell: Execution, { proc, isMove }: Candidate): number {
   if (cell.state === 'suspended') return gpusToResume(state, cell);
   const { gpuMillis } = cell.need;

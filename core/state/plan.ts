@@ -14,7 +14,10 @@ export interface Plan {
   readonly isMove: boolean;
   /** the cell's part of the memory of a shared GPU; undefined if the cell gets whole GPUs */
   readonly claim: MemoryClaim | undefined;
-  /** true if the cell's notebook pushes another out of the host; see `overflowAt` */
+  /**
+   * true if the host's GPUs and its memory for parking are full, so that admitting this notebook
+   * forces another one's process to be saved and ended
+   */
   readonly isOverflow: boolean;
 }
 

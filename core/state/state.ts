@@ -152,7 +152,7 @@ export interface State extends Rules<State> {
   readonly crowds: Map<Host, Crowd | undefined>;
   /** number of hosts that are reserved for waiting executions */
   reservations: number;
-  /** the waiting cells that have a `nomination`, by id */
+  /** the waiting cells that have reserved GPUs (`Execution.nomination`), sorted by id */
   readonly nominees: Execution[];
 }
 

@@ -341,7 +341,7 @@ export class LevelStore implements LogStore {
     this.#waiting = [];
   }
 
-  /** Reopens the database after a failed write. */
+  /** Reopens LevelDB if a write has failed since it was opened, and otherwise does nothing. */
   async #usable(): Promise<void> {
     if (this.#failed) await this.#repairs(() => (this.#failed ? this.#openAnew() : undefined));
   }
