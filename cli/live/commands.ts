@@ -152,8 +152,11 @@ function addInspecting(program: Program): void {
   addCommand(
     program,
     'status',
-    'show hosts, GPUs, kernels, replicas and variables that are not replicated',
-    { watch: flag('refresh every second, until Ctrl-C') },
+    'show who is on the GPUs, and the hosts and kernels',
+    {
+      watch: flag('refresh every second, until Ctrl-C'),
+      raft: flag('also list each replica, with its process and its role in Raft'),
+    },
     inspect('showStatus'),
   );
   addCommand(

@@ -3,6 +3,7 @@ import type { PinKind } from '../log/pins.ts';
 import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
 import type { ProcessState } from '../wire/messages.ts';
 import type { FullDisk } from './disks.ts';
+import type { NamedUsage } from './gpu-usage.ts';
 import type { QuotaKind } from './quotas.ts';
 import type { SavingStatus } from './saving-status.ts';
 
@@ -22,6 +23,8 @@ export interface SystemStatus {
   /** kernels that were shut down, and whose variables are kept for reopening; not in `totals` */
   keptKernels?: number;
   hosts: HostStatus[];
+  /** who is on each GPU, who is parked and who waits; absent before 0.7.0 */
+  gpuUsage?: NamedUsage;
   /** the waiting jobs that the caller may see; most have no kernel yet */
   waitingJobs?: number;
   fullDisks?: FullDisk[];

@@ -32,6 +32,7 @@ import type { AgentFault } from '../wire/messages.ts';
 import { gpuReasonOf } from './cells/on-demand.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
+import { liveUsage } from './hosts/gpu-usage.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { noteText } from './hosts/note.ts';
 import { shortageNotice } from './hosts/shortage.ts';
@@ -130,6 +131,7 @@ export class Admin {
       totals: totalsOf(controlPlane.table),
       keptKernels: [...controlPlane.table].filter(({ isRetained }) => isRetained).length,
       hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host, user.admin)),
+      gpuUsage: liveUsage(controlPlane, user),
       ...(fullDisks.length > 0 && { fullDisks }),
       ...(problems.length > 0 && { problems }),
       ...(waitingJobs > 0 && { waitingJobs }),

@@ -14,6 +14,16 @@ export interface GpuMemoryUse {
   readonly whyWhole?: string;
 }
 
+/** A process on a GPU that belongs to no kernel, such as a program that was started over ssh. */
+export interface Outsider {
+  readonly pid: number;
+  /** the program, without its directory and arguments */
+  readonly name: string;
+  readonly mb: number;
+  /** its Unix account; absent if the agent cannot see the process */
+  readonly user?: string;
+}
+
 /**
  * Whether a host parks processes. It does once its own trial of parking has passed.
  * `waiting`: no GPU has had room for the trial yet.
@@ -25,6 +35,8 @@ export type ParkingStatus =
 /** What a heartbeat says about the memory of a host's real GPUs. */
 export interface GpuReport {
   readonly gpus: readonly GpuMemoryUse[];
+  /** the largest outside programs of each GPU; absent before 0.7.0 */
+  readonly outsiders?: readonly (readonly Outsider[])[];
   /** the driver does not answer, and `gpus` is its last reading */
   readonly isStale: boolean;
   /** the smallest CUDA context that the host has measured */

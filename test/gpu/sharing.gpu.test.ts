@@ -1,4 +1,5 @@
 // time-limit: 900 s
+import { userInfo } from 'node:os';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { UserUsage } from '../../live/api/admin-types.ts';
@@ -42,7 +43,10 @@ onPretend(test, 'small models run at once, and the status shows their memory', a
   await lab.until('Bob is idle', async () => (await lab.memory())?.idleMb === 1_024);
   assert.equal(await lab.memory(), { totalMb: 8_192, runningMb: 514, idleMb: 1_024, outsideMb: 0 });
   const { stdout } = await lab.host.system.nbos(['status']);
-  assert.match(stdout, /\[#===\.{16}\] +0.5 GB +1.0 GB +0.0 GB +6.5 GB/);
+  assert.match(
+    stdout,
+    /^h1:0 +1.5 of 8.0 GB +admin .* 0.5 GB +running for .*\n.* 1.0 GB +idle for/m,
+  );
   await stop();
   assert.equal(await statesOf(ann, bob), ['resident', 'resident']);
   assert.not.match(await lab.journal(), 'parked"');
@@ -222,6 +226,9 @@ onPretend(test, 'an outside program only reduces the free memory', async () => {
   const ann = await lab.notebook(100);
   await lab.besideOutsider(2_000, async () => {
     await lab.untilLogged('"cause":"foreign"');
+    const row = new RegExp(`${userInfo().username} +python[\\d.]* \\(pid \\d+\\) +2.4 GB +outside`);
+    const status = async () => (await lab.host.system.nbos(['status'])).stdout;
+    await lab.until('it has an owner and a name', async () => row.test(await status()));
     await lab.notebook(100);
     await ann.printed('tiny.step()');
   });

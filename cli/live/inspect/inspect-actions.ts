@@ -37,19 +37,20 @@ export async function connectToKernel(
   return { client, kernel: kernelNamed(kernels, demandedText(given, 'kernel')) };
 }
 
-/** `nbos status`: prints the hosts, kernels and replicas, once or with `--watch` every second. */
+/** `nbos status`: prints the GPUs, hosts and kernels, once or with `--watch` every second. */
 export async function showStatus(given: Arguments): Promise<void> {
   const client = connect();
+  const showsRaft = isSet(given, 'raft');
   if (!isSet(given, 'watch')) {
     const status = await client.status();
-    printResult(given, statusText(status), status);
+    printResult(given, statusText(status, showsRaft), status);
     return;
   }
   const screen = process.stdout.isTTY ? CLEAR_SCREEN : '';
   while (!interruption.signal.aborted) {
     const status = await client.status();
     if (isSet(given, 'json')) process.stdout.write(`${JSON.stringify(status)}\n`);
-    else process.stdout.write(`${screen}${statusText(status)}\n`);
+    else process.stdout.write(`${screen}${statusText(status, showsRaft)}\n`);
     await pause(WATCH_MS);
   }
   // Ctrl-C is the normal way to end --watch, so exit with success.

@@ -7,20 +7,21 @@ import type {
   SystemStatus,
 } from '../../../live/api/admin-types.ts';
 import { fullDiskText } from '../../../live/api/disks.ts';
+import { NO_USAGE } from '../../../live/api/gpu-usage.ts';
 import { plainPath } from '../../../live/api/session-path.ts';
 import { caveatsOf, lagOf, pinsCosting, withoutCaveats } from '../../../live/log/pins.ts';
 import { shortNumber, textTable } from '../../../traces/files/text-table.ts';
-import { gpuMemoryText } from './gpu-memory-text.ts';
+import { gpuUsageText } from './gpu-usage-text.ts';
 
 const SHORT_ID = 8;
 const MAX_NAMES = 3;
 const BYTES_PER_MB = 1e6;
 
-/** The full output of `nbos status`. */
-export function statusText(status: SystemStatus): string {
-  const { gateway, hosts, kernels } = status;
+/** The full output of `nbos status`. `showsRaft` adds the table of replicas. */
+export function statusText(status: SystemStatus, showsRaft = false): string {
+  const { gateway, hosts, kernels, gpuUsage = NO_USAGE } = status;
   const head = `gateway ${gateway.url} (pid ${gateway.pid}, ${gateway.policy}, since ${gateway.startedAt})`;
-  const parts = [`${head}\n`, hostsText(hosts), gpuMemoryText(hosts)].filter(Boolean);
+  const parts = [gpuUsageText(gpuUsage), `${head}\n`, hostsText(hosts)].filter(Boolean);
   for (const { what, advice } of [
     ...(status.fullDisks?.map(fullDiskText) ?? []),
     ...(status.problems ?? []),
@@ -29,7 +30,7 @@ export function statusText(status: SystemStatus): string {
   parts.push(kernels.length === 0 ? 'no kernels\n' : kernelsText(kernels));
   if (status.waitingJobs) parts.push(`waiting jobs: ${status.waitingJobs}; nbos jobs says why\n`);
   const replicas = kernels.flatMap(replicaRows);
-  if (replicas.length > 0)
+  if (showsRaft && replicas.length > 0)
     parts.push(
       textTable(['replica', 'host', 'pid', 'role', 'applied', 'process', 'GPUs'], replicas),
     );
@@ -71,10 +72,11 @@ export function hostsText(hosts: readonly HostStatus[]): string {
 }
 
 function hostNote(host: HostStatus): string {
-  const { note, unguardedGpus, hasSimulatedGpus, parking, whyNoRoom } = host;
+  const { note, unguardedGpus, hasSimulatedGpus, parking, whyNoRoom, gpuMemory = [] } = host;
   return [
     note,
     parking && parkingText(parking),
+    ...gpuMemory.map(({ whyWhole }, gpu) => whyWhole && `GPU ${gpu} is never shared: ${whyWhole}`),
     whyNoRoom && `asking for room is off: ${whyNoRoom}`,
     unguardedGpus && `GPU leases are not enforced: ${unguardedGpus}`,
     hasSimulatedGpus && 'simulated GPUs',

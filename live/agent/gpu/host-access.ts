@@ -1,7 +1,7 @@
 import { existsSync, readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { freemem } from 'node:os';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import { KeyedQueue } from '../../async/keyed-queue.ts';
@@ -20,6 +20,7 @@ import {
 } from './devices-cgroup.ts';
 import type { Gpu, GpuInventory } from './discovery.ts';
 import type { GpuReading, Outsider } from './ledger/gpu-meter.ts';
+import { outsiderOf } from './ledger/outsiders.ts';
 import {
   askNvidia,
   fieldsOf,
@@ -250,13 +251,13 @@ export class HostGpuAccess implements GpuAccess {
       )) {
         const mb = Number(text) || 0;
         const owner = containers[trees.findIndex((pids) => pids.includes(Number(pid)))];
-        if (owner === undefined) outsiders.push({ pid: Number(pid), name: basename(path), mb });
+        if (owner === undefined) outsiders.push(outsiderOf(Number(pid), path, mb));
         else heldMb.set(owner.id, (heldMb.get(owner.id) ?? 0) + mb);
       }
       return {
         heldMb: canDetect && Number(free) >= 0 ? heldMb : undefined,
         foreignMb: outsiders.reduce((sum, { mb }) => sum + mb, 0),
-        outsider: outsiders.sort((a, b) => b.mb - a.mb)[0],
+        outsiders: outsiders.sort((a, b) => b.mb - a.mb),
         freeMb: Number(free) || 0,
         isExclusive: /Exclusive|Prohibited/i.test(mode),
       };

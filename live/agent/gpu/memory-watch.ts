@@ -72,9 +72,10 @@ export class MemoryWatch {
     }
     const gpus = this.#parts.shared.memoryUse();
     const { isCurrent, contextMb } = this.#parts.meter;
-    return gpus.length === 0
-      ? {}
-      : { gpuReport: { gpus, isStale: !isCurrent, contextMb, parkableMb: this.#parkableMb } };
+    if (gpus.length === 0) return {};
+    const outsiders = this.#parts.meter.outsiders();
+    const parkableMb = this.#parkableMb;
+    return { gpuReport: { gpus, outsiders, isStale: !isCurrent, contextMb, parkableMb } };
   }
 
   /** Resolves after a reading that began after this call. One reading runs at a time. */

@@ -43,7 +43,7 @@ export function late(kernel: LiveKernel, ms: number): NbosError {
   return new NbosError(
     'kernel-failed',
     `no replica of kernel ${kernel.id} answered within ${ms} ms${why}`,
-    '`nbos status` shows its replicas and hosts.',
+    '`nbos status --raft` shows its replicas and hosts.',
   );
 }
 

@@ -15,7 +15,7 @@ export const DECIDED_KEPT = 64;
 export const DECIDED_BYTES = 4 * 2 ** 20;
 const SHORT_ID = 8;
 
-/** A replica's id in `nbos status` and in commands: "KERNEL/MEMBER", such as "7b1f02c4/2". */
+/** A replica's id in `nbos status --raft` and in commands: "KERNEL/MEMBER", such as "7b1f02c4/2". */
 export function replicaId(kernel: LiveKernel, { member }: Member): string {
   return `${kernel.id.slice(0, SHORT_ID)}/${member}`;
 }

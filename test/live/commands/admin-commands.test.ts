@@ -69,7 +69,8 @@ test("the installer's hints make the Unix accounts that they need", () => {
 });
 
 test('status, hosts and kernels for people', async () => {
-  const text = await works(['status'], gateway.env);
+  assert.not.match(await works(['status'], gateway.env), 'leader');
+  const text = await works(['status', '--raft'], gateway.env);
   for (const expected of [
     /^h1\s+up\s+11\s+1 of 2\s+1$/m,
     /^h2\s+down\s+-\s+0 of 2\s+0\s+lost; GPU leases are not enforced: cgroup v2$/m,

@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert';
 import { statusText } from '../../../cli/live/inspect/status-text.ts';
 import { NbosError } from '../../../core/errors.ts';
+import { outsiderOf } from '../../../live/agent/gpu/ledger/outsiders.ts';
 import { Admin } from '../../../live/gateway/admin.ts';
 import { Parts } from '../../../live/gateway/record/parts.ts';
 import { virtualSuite } from '../../virtual-time.ts';
@@ -46,7 +47,8 @@ test('status: a stuck process holds its GPUs', async () => {
   const kept = { cards: [1], keptMb: 900, canPark: false, canRestart: false };
   kit.agents.kept.set(`h1 ${kernel}`, { state: 'stuck', ...kept });
   await until(() => admin.status(BOSS).hosts[0]!.gpusCommitted === 1, 'its card is in use');
-  assert.match(statusText(admin.status(BOSS)), /holds 1 GPU +\w+\n.*stuck on 1, 900 MB/s);
+  assert.match(statusText(admin.status(BOSS)), /^h1:1 .*0.9 GB +idle .*whole GPU, stuck/m);
+  assert.match(statusText(admin.status(BOSS), true), /holds 1 GPU +\w+\n.*stuck on 1, 900 MB/s);
 });
 
 test('status: hosts, replicas, executor, queue; users see their own kernels', async () => {
@@ -85,6 +87,30 @@ test('status: hosts, replicas, executor, queue; users see their own kernels', as
     1,
   );
   assert.is(admin.status(USER).kernels.length, 1);
+});
+
+test('only administrators and owners learn who is on a GPU', async () => {
+  const kernel = await create(kit);
+  new Client('s').attach(kit.controlPlane, kernel).run('hang');
+  await until(() => kit.controlPlane.table.get(kernel)!.running !== undefined, 'it runs');
+  const holdersFor = (user: typeof BOSS) => {
+    const use = { totalMb: 8_192, runningMb: 0, idleMb: 0, outsideMb: 2_100 };
+    const outsiders = [[{ pid: 7, name: 'python', user: 'dan', mb: 2_000 }]];
+    kit.controlPlane.hosts.get('h4')!.gpuReport = { gpus: [use], outsiders, isStale: false };
+    const holders = admin.status(user).gpuUsage!.gpus.flatMap((gpu) => gpu.holders);
+    return holders.map((each) => `${each.state} ${each.user} ${each.pid} ${each.memoryMb}`);
+  };
+  const own = `running ${USER.id} undefined 0`;
+  const unnamed = (mb: number): string => `outside undefined undefined ${mb}`;
+  assert.equal(holdersFor(BOSS), [own, 'outside dan 7 2000', unnamed(100)]);
+  assert.equal(holdersFor(USER), [own, unnamed(2_100)]);
+  const bob = { id: 'bob', admin: false };
+  assert.equal(holdersFor(bob), ['running undefined undefined 0', unnamed(2_100)]);
+  assert.not.match(JSON.stringify(admin.status(bob)), new RegExp(`${kernel}|python|"dan"`));
+});
+
+test("an outside program's name has no arguments, even if the program put them there", () => {
+  assert.is(outsiderOf(1, '/usr/bin/python train.py --key=/a/secret', 9).name, 'python');
 });
 
 test('a kernel that is kept after its shutdown is counted apart from the open ones', async () => {

@@ -1,12 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { GpuMemory } from '../../../../core/state/gpu.ts';
+import type { Outsider } from '../../../wire/gpu-memory.ts';
 
-/** A process on a GPU that belongs to no kernel, such as a program that was started over ssh. */
-export interface Outsider {
-  readonly pid: number;
-  readonly name: string;
-  readonly mb: number;
-}
+export type { Outsider };
 
 /** What the driver shows of one GPU's memory. */
 export interface GpuReading {
@@ -14,8 +10,8 @@ export interface GpuReading {
   readonly heldMb: ReadonlyMap<string, number> | undefined;
   /** MB of the other processes that the driver lists. */
   readonly foreignMb: number;
-  /** The largest of those processes. */
-  readonly outsider?: Outsider | undefined;
+  /** Those processes, the largest first. */
+  readonly outsiders?: readonly Outsider[];
   readonly freeMb: number;
   /** Whether the GPU's compute mode admits one process at most. */
   readonly isExclusive: boolean;
@@ -28,6 +24,7 @@ const MIN_GROWTH_MB = 64;
 
 /** No program that computes on a GPU holds less than this. A desktop may. */
 const MIN_PROGRAM_MB = 256;
+const MAX_LISTED_OUTSIDERS = 16;
 
 /** What a process holds beyond this and its allocator belongs to another library. */
 const MAX_CONTEXT_MB = 1_024;
@@ -109,8 +106,17 @@ export class GpuMeter {
   }
 
   outsider(gpu: number): Outsider | undefined {
-    const outsider = this.#readings[gpu]?.outsider;
+    const outsider = this.#readings[gpu]?.outsiders?.[0];
     return outsider && outsider.mb >= MIN_PROGRAM_MB ? outsider : undefined;
+  }
+
+  /** The largest outside programs of each GPU. A kernel that is exiting is in only one reading. */
+  outsiders(): Outsider[][] {
+    return this.#readings.map(({ outsiders = [] }, gpu) =>
+      outsiders
+        .filter(({ pid }) => this.#earlier[gpu]?.outsiders?.some((each) => each.pid === pid))
+        .slice(0, MAX_LISTED_OUTSIDERS),
+    );
   }
 
   /** Whether the last two readings were equal. */

@@ -1,0 +1,48 @@
+import { usedMb } from '../../../core/gpus/usage.ts';
+import {
+  type NamedGpu,
+  type NamedHolder,
+  type NamedUsage,
+  queueText,
+  stateText,
+  whatText,
+} from '../../../live/api/gpu-usage.ts';
+import { gbText } from '../../../live/wire/gpu-memory.ts';
+import { textTable } from '../../../traces/files/text-table.ts';
+
+/** The table of who is on each GPU, who is parked and who waits; '' without GPUs. */
+export function gpuUsageText({ gpus, parked, waiting }: NamedUsage): string {
+  const rows = [
+    ...gpus.flatMap((gpu) => {
+      const empty = ['', '', '', gpu.isExcluded ? 'out of use' : 'free'];
+      const holders = gpu.holders.map((each) => rowOf(each, stateText(each)));
+      if (holders.length === 0 || gpu.isExcluded) holders.unshift(empty);
+      return group(`${gpu.host}:${gpu.gpu}`, usedText(gpu), holders);
+    }),
+    ...group(
+      'parked in RAM',
+      '',
+      parked.map((each) => rowOf(each, stateText(each))),
+    ),
+    ...group(
+      'waiting',
+      '',
+      waiting.map((each, place) => rowOf(each, queueText(each, place))),
+    ),
+  ];
+  if (rows.length === 0) return '';
+  return textTable(['GPU', 'used', 'who', 'what', 'memory', 'state'], rows, { right: [1, 4] });
+}
+
+function group(title: string, used: string, rows: readonly string[][]): string[][] {
+  return rows.map((row, at) => (at === 0 ? [title, used, ...row] : ['', '', ...row]));
+}
+
+function usedText(gpu: NamedGpu): string {
+  return gpu.totalMb === 0 ? '' : `${(usedMb(gpu) / 1024).toFixed(1)} of ${gbText(gpu.totalMb)}`;
+}
+
+function rowOf(holder: NamedHolder, state: string): string[] {
+  const { user = '', memoryMb } = holder;
+  return [user, whatText(holder), memoryMb === 0 ? '' : gbText(memoryMb), state];
+}

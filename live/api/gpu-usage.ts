@@ -1,0 +1,73 @@
+import { formatDuration } from '../../core/config/duration.ts';
+import type { ClusterUsage, GpuUsage, Holder, Holding } from '../../core/gpus/usage.ts';
+import { plainPath } from './session-path.ts';
+
+/** The usage of the GPUs with names, and its wording, which the pages and the terminal share. */
+
+/** A holder of GPU memory. It has no names if the caller may not see them. */
+export interface NamedHolder extends Holding {
+  readonly kernel?: string;
+  /** the kernel's owner, or the Unix account of a program outside NotebookOS */
+  readonly user?: string;
+  /** a notebook's path, a job's name, or a program's name without its arguments */
+  readonly name?: string;
+  /** set for a program outside NotebookOS */
+  readonly pid?: number;
+}
+
+export type NamedGpu = GpuUsage<NamedHolder, string>;
+export type NamedUsage = ClusterUsage<NamedHolder, string>;
+
+export const NO_USAGE: NamedUsage = { gpus: [], parked: [], waiting: [] };
+
+export interface Names {
+  host(host: number): string;
+  /** undefined for a session that the viewer may not see */
+  session(session: number): Pick<NamedHolder, 'kernel' | 'user' | 'name'> | undefined;
+}
+
+export function namedUsage({ gpus, parked, waiting }: ClusterUsage, names: Names): NamedUsage {
+  const named = ({ session, ...holding }: Holder): NamedHolder => ({
+    ...(session !== -1 && names.session(session)),
+    ...holding,
+  });
+  return {
+    gpus: gpus.map((gpu) => ({
+      ...gpu,
+      host: names.host(gpu.host),
+      holders: gpu.holders.map(named),
+    })),
+    parked: parked.map((each) => ({ ...named(each), host: names.host(each.host), gpu: each.gpu })),
+    waiting: waiting.map(named),
+  };
+}
+
+/** What the holder is, as in "week3.ipynb" or "python (pid 4121)". */
+export function whatText({ state, kernel, name, pid }: NamedHolder): string {
+  if (state === 'outside')
+    return pid === undefined ? 'other programs, or the driver' : `${name} (pid ${pid})`;
+  if (kernel === undefined) return 'another user';
+  return name ? plainPath(name) : `kernel ${kernel.slice(0, 8)}`;
+}
+
+/** What the holder does, as in "idle for 6 min". */
+export function stateText({ state, forMs, leasedShare, isStuck }: NamedHolder): string {
+  if (state === 'outside') return 'outside NotebookOS';
+  return [
+    forMs === undefined ? `${state} between cells` : `${state} for ${roughTime(forMs)}`,
+    leasedShare && `has ${leasedShare === 1 ? 'the whole' : `${leasedShare} of the`} GPU`,
+    isStuck && 'stuck: cannot give way',
+  ]
+    .filter(Boolean)
+    .join(', ');
+}
+
+/** The place of a waiting cell in the queue, which counts from 0. */
+export function queueText({ forMs = 0 }: NamedHolder, place: number): string {
+  return `${place === 0 ? 'next' : `number ${place + 1}`} in line, for ${roughTime(forMs)}`;
+}
+
+/** Whole seconds below a minute, and whole minutes above. */
+function roughTime(ms: number): string {
+  return ms < 60_000 ? `${Math.floor(ms / 1000)} s` : formatDuration(ms - (ms % 60_000));
+}
