@@ -52,10 +52,17 @@ def pages():
     if faults < 0:
         return os.strerror(ctypes.get_errno())
     os.close(faults)
+def landlock():
+    if sys.platform != 'linux':
+        return 'not Linux'
+    # This is landlock_create_ruleset, asked for its version.
+    if ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, (444, 0, 0, 1))) < 0:
+        return os.strerror(ctypes.get_errno())
 found['write'] = tried(write)
 found['lock'] = '' if found['write'] else tried(lock)
 tried(lambda: os.remove(path))
 found['pages'] = tried(pages)
+found['landlock'] = tried(landlock)
 def listen():
     if len(sys.argv) > 2:
         socket.socket(socket.AF_UNIX).bind(os.path.join(sys.argv[2], '${SOCKET}'))
@@ -81,6 +88,8 @@ const PROBED = z.object({
   lock: z.string(),
   /** error from the userfaultfd call that tracks changed memory pages; '' on success */
   pages: z.string(),
+  /** error from asking for Landlock, the sandbox of trial imports; '' on success */
+  landlock: z.string(),
   /** error from creating a Unix socket; '' if there was none */
   socket: z.string(),
   shmMb: z.number(),
@@ -133,10 +142,10 @@ export function localProbe(
 
 /**
  * Converts the diagnostic script's result into findings on access to the workspace, on tracking of
- * changed memory pages, and on /dev/shm.
+ * changed memory pages, on Landlock, and on /dev/shm.
  */
 export function probeTold(
-  { uid, write, lock, pages, linux, shmMb }: Probed,
+  { uid, write, lock, pages, landlock, linux, shmMb }: Probed,
   hasAccounts = false,
 ): Told[] {
   const told: Told[] = [];
@@ -158,6 +167,15 @@ export function probeTold(
     );
   else told.push(ok(`kernels (uid ${uid}) can write and lock files in the workspace`));
   told.push(ok(pagesText(pages, linux)));
+  if (landlock !== '')
+    told.push(
+      warning(
+        `kernels cannot use Landlock (${landlock}), so after a hibernation, crash or move, ` +
+          'users must import their own modules again. Until then, those values stay saved',
+        'Use Linux 5.13 or later with "landlock" in /sys/kernel/security/lsm. ' +
+          'In a container, such as systemd-nspawn, allow the three landlock_* system calls.',
+      ),
+    );
   if (shmMb === 0) told.push(warning('kernels have no /dev/shm', 'Raise --shm-mb.'));
   return told;
 }

@@ -195,6 +195,7 @@ const PROBED: Probed = {
   write: '',
   lock: '',
   pages: '',
+  landlock: '',
   socket: '',
   shmMb: 64,
 };
@@ -206,6 +207,9 @@ test('what a probe found in an image', () => {
   assert.equal(levels({ write: 'Permission denied' }), ['problem', 'ok']);
   assert.equal(levels({ lock: 'No locks available' }), ['warning', 'ok']);
   assert.equal(levels({ shmMb: 0 }), ['ok', 'ok', 'warning']);
+  const [, , sandbox] = probeTold({ ...PROBED, landlock: 'Operation not permitted' });
+  assert.is(sandbox!.level, 'warning');
+  assert.match(sandbox!.found, /Landlock \(Operation not permitted\).*import their own modules/);
   const pages = (more: Partial<Probed>): string => probeTold({ ...PROBED, ...more })[1]!.found;
   assert.match(pages({}), /userfaultfd/);
   assert.match(pages({ linux: '5.15.0' }), /hash.*5\.15/);
