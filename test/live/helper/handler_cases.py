@@ -1,14 +1,16 @@
 """What the helper's handlers answer, on one real kernel: prints one JSON object name → seen."""
 
+import base64
 import json
 import os
+import pickle
 import shutil
 import sys
 import tempfile
 import threading
 import time
 
-from kernel_pair import Kernel, text_of
+from kernel_pair import Kernel, inline_blob, text_of
 
 DISPLAYS = 500
 PARTS_OF_PYTHON = (
@@ -198,6 +200,39 @@ def hung_import(kernel):
     return [failed, text, is_told]
 
 
+def for_a_gpu(unit):
+    """The same small unit, as if it had been saved from a GPU."""
+    outer = pickle.loads(base64.b64decode(unit['skeleton']['inline']))
+    skeleton = inline_blob(pickle.dumps({**outer, 'cards': 1}))
+    return {**unit, 'version': unit['version'] + 1, 'skeleton': skeleton}
+
+
+def assigned_while_waiting(kernel):
+    """A value that waited for a GPU does not undo an unsaved assignment or `del`."""
+    kernel.execute('old = [1]; both = [old]; gone = [old]', {'record': 'gpu', 'count': 7})
+    units = [for_a_gpu(u) for u in kernel.record('gpu')['delta']['units'] if 'old' in u['names']]
+    update = {'reset': False, 'units': units, 'dropped': [], 'count': 7}
+    waiting = kernel.ask('nbos_apply_request', update)['waiting']
+    kernel.execute('old = "new"; del gone', store_history=False)
+    kernel.ask('nbos_apply_request', {**update, 'devices': [0]})
+    kernel.execute('pass', {'record': 'gpu', 'devices': [0]}, store_history=False)
+    names = names_in(kernel.record('gpu'))
+    text = text_of(*kernel.execute('print(old, both, "gone" in globals())', store_history=False))
+    return [len(waiting), text, sorted({'old', 'both', 'gone'}.intersection(names))]
+
+
+def retry_after_failure(kernel):
+    """After a capture has failed, a new attempt to load a value deletes no other variable."""
+    code = ('import gc, os\n'
+            'state = [o for o in gc.get_objects() if type(o).__name__ == "HelperState"][0]\n'
+            'state.kernel.do_execute.__globals__["forget_captured"](); del state\n'
+            'os.environ["RETRY"] = "1"')
+    kernel.execute(code, store_history=False)
+    text = text_of(*kernel.execute('print(both)', {'record': 'retry'}, store_history=False))
+    kernel.record('retry')
+    return text
+
+
 def devices(kernel):
     code = 'import os; print(os.environ.get("CUDA_VISIBLE_DEVICES"))'
     seen = []
@@ -351,8 +386,8 @@ if __name__ == '__main__':
     try:
         for case in (setup_answer, unseen, answers_in_cell, loaded_in_cell, whole_before_reply,
                      own_failures, no_room, failed_write, tampered, devices, bad_requests,
-                     counted_before, syntax_warnings, hung_import, displays, interrupts,
-                     without_proc, lazy_modules):
+                     counted_before, syntax_warnings, hung_import, assigned_while_waiting,
+                     retry_after_failure, displays, interrupts, without_proc, lazy_modules):
             found[case.__name__] = case(kernel)
     finally:
         kernel.stop()

@@ -30,6 +30,8 @@ testWithPart(test, missing, 'the helper keeps to its protocol', async () => {
       failed_write: [[], true, ['disk'], 2, true],
       tampered: [[['secret']], [['secret']], [['secret']], true],
       hung_import: [[[['sound'], true]], '1', true],
+      assigned_while_waiting: [1, 'new [[1]] False', ['both', 'old']],
+      retry_after_failure: '[[1]]',
       devices: ['0,2', '', ''],
       bad_requests: [
         "nbos_setup_request: KeyError: 'key'",

@@ -79,6 +79,12 @@ def injection(folder):
     return 'exec(%r, {"given": %r})' % (loader, given)
 
 
+def inline_blob(content):
+    digest = hashlib.sha256(content).hexdigest()
+    return {'hash': digest, 'bytes': len(content), 'inline': base64.b64encode(content).decode(),
+            'mac': hmac.new(bytes.fromhex(KEY), digest.encode(), 'sha256').hexdigest()}
+
+
 class Kernel:
     """One ipykernel with the helper in it."""
 
@@ -274,10 +280,7 @@ class Pair:
     def put_calls(self, lines):
         texts = [re.sub(r'<([\w.]+)>', r"__import__('importlib').import_module('\1')", line)
                  for line in lines]
-        content = pickle.dumps(list(enumerate(texts, 1)))
-        digest = hashlib.sha256(content).hexdigest()
-        blob = {'hash': digest, 'bytes': len(content), 'inline': base64.b64encode(content).decode(),
-                'mac': hmac.new(bytes.fromhex(KEY), digest.encode(), 'sha256').hexdigest()}
+        blob = inline_blob(pickle.dumps(list(enumerate(texts, 1))))
         self.table['ambient:set-up'] = {'id': 'ambient:set-up', 'version': 1, 'kind': 'ambient',
                                         'names': [], 'skeleton': blob, 'buffers': []}
         return ''

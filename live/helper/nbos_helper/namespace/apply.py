@@ -258,9 +258,10 @@ def apply_state(user_ns, update, registry, read_blob):
         # The next version of a failed unit may load, and comes without its unchanged classes.
         registry.held_classes += map(registry.class_of, registry.class_refs)
     registry.forget_old_blobs()
-    bound = {key for record in registry.units.values() for kind, key in record.roots if kind == 'n'}
-    bound.update(registry.to_attach)
-    remove_names(user_ns, registry, [name for name in registry.bound if name not in bound])
+    if not update.get('onlyAdds'):
+        saved = {key for each in registry.units.values() for kind, key in each.roots if kind == 'n'}
+        saved.update(registry.to_attach)
+        remove_names(user_ns, registry, [name for name in registry.bound if name not in saved])
     return result
 
 

@@ -27,6 +27,8 @@ apply_state(user_ns, update, registry, read_blob) -> {'failed': [{unit, names, m
     that fails because a class is not there yet is loaded once the class comes: `recovered`.
     `lost` of the update lists units that ended processes, each with a `message`. A unit
     that needs more cards than the update's `devices` is `waiting`, and must be given again.
+    Names that no unit has are deleted, unless the update `onlyAdds` values to a process that may
+    have unsaved cells. Call `shrink_unloaded` before such an update.
 
 unreplicated_names(registry) -> [{name, reason, isGone?}]
 """

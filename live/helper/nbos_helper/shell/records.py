@@ -21,9 +21,10 @@ from ..process.ambient import (
 )
 from ..process.attached import attach
 from ..namespace.unloaded import with_entries
-from ..namespace.apply import apply_state
+from ..namespace.apply import apply_state, unit_to_retry
 from ..buffers.blobs import room_fields, write_whole
-from ..namespace.capture import capture
+from ..namespace.capture import capture, shrink_unloaded
+from ..namespace.registry import UnitRecord
 from ..process.history import HistoryRecord, apply_history, capture_history
 from ..kernel import (
     HELPER, RECORD_FORMAT, RECORD_INLINE_BYTES, REPLY_RECORD_BYTES, no_interrupts, no_output,
@@ -454,11 +455,28 @@ def apply_waiting(update: dict) -> dict:
             IMPORT_GUARD.importing_unasked():
         import_waiting()
         aliases = LastOutputs.take()
+        shrink_unloaded(HELPER.shell.user_ns, REGISTRY)
+        update = {**update, 'units': list(map(without_assigned, update['units'])), 'onlyAdds': True}
         result = apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
         attach_loaded()
         LastOutputs.give(aliases)
     put_streams()
     return result
+
+
+def without_assigned(unit: dict) -> dict:
+    """The agent's unit still has the names that unsaved cells have assigned or deleted."""
+    record = REGISTRY.units[unit['id']]
+    has_shrunk = record.version == unit['version'] and record.unloaded.has_shrunk
+    return remaining_unit(record) if has_shrunk else unit
+
+
+def remaining_unit(record: UnitRecord) -> dict:
+    """The unit to load. If it has lost names, it is saved again even if no cell uses it."""
+    if record.cards and record.unloaded.has_shrunk:
+        BACKLOG.reached.add(record.id)
+    HELPER.verified, HELPER.foreign = False, True
+    return unit_to_retry(record)
 
 
 def apply_failed(update, result):

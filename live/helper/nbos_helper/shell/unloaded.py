@@ -14,7 +14,8 @@ from ..gpu.cards import CARDS
 from ..kernel import HELPER, no_output
 from ..libraries.loguru import Sinks
 from ..library_tables import LIBRARIES
-from ..namespace.apply import LoadActs, apply_state, unit_to_retry
+from ..namespace.apply import LoadActs, apply_state
+from ..namespace.capture import shrink_unloaded
 from ..namespace.units import is_output
 from ..naming import module_names
 from ..problems import ImportRefused, error_text, noting
@@ -31,7 +32,7 @@ from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.world import Sources, listed
 from .progress import refusing_imports
-from .records import TRACKER, attach_loaded
+from .records import TRACKER, attach_loaded, remaining_unit
 
 FAILED = '%s could not be loaded in this process (%s). %s'
 WAITS = ('%s will be loaded when you run `import %s`. That is left to you, because %s. '
@@ -163,12 +164,12 @@ def load_again(records: set[Any]) -> None:
     place_waiting_values()
     for record in records:
         record.unloaded.accept_stand_ins()
-        record.unloaded.give_up_assigned(HELPER.shell.user_ns)
-    units = [unit_to_retry(each) for each in records if each.cards <= len(CARDS.lease)]
+    shrink_unloaded(HELPER.shell.user_ns, REGISTRY)
+    units = [remaining_unit(each) for each in records if each.cards <= len(CARDS.lease)]
     Retry.awaiting_lease |= {each.id for each in records}
     Retry.awaiting_lease -= {unit['id'] for unit in units}
     update = {'reset': False, 'units': units, 'dropped': [], 'devices': CARDS.lease,
-              'salvages': True}
+              'salvages': True, 'onlyAdds': True}
     apply_state(HELPER.shell.user_ns, update, REGISTRY, TRACKER.read_blob)
     attach_loaded()
     for unit in units:
