@@ -27,6 +27,13 @@ export interface KnownHosts {
   hasReported(host: string): boolean;
   /** whether the scheduler uses the host, or a kernel cannot do without it */
   isInUse(host: string): boolean;
+  /** ids of the kernels that have a replica on the host */
+  kernelsOn(host: string): string[];
+  /**
+   * Whether only the host can still tell this gateway of the kernel: no host has reported the kernel,
+   * and this host has neither connected nor been revoked.
+   */
+  isAwaitedFor(host: string, kernel: string): boolean;
   /** false until the hosts have told a new gateway their kernels */
   areKernelsKnown(): boolean;
   /** How the host's GPUs differ from those of the named host type; '' if they do not. */

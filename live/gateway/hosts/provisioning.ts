@@ -41,13 +41,19 @@ export class Provisioning {
 
   constructor(options: ProvisioningOptions) {
     this.#options = options;
-    const { hosts, drains } = options;
+    const { hosts, drains, table } = options;
     this.#provisioner = options.provisioner?.({
       free: () => hosts.free().map(({ id }) => id),
       silent: () => this.#silent(),
       isHeard: (id) => hosts.isHeard(id),
       hasReported: (id) => hosts.get(id)?.hello !== undefined,
       isInUse: (id) => hosts.isUp(id) || this.dependentsOf(id).length > 0,
+      kernelsOn: (id) => this.#kernelsOn(id),
+      isAwaitedFor: (id, kernel) => {
+        const { hello, isRevoked } = hosts.get(id) ?? {};
+        const isUnknown = table.get(kernel)?.life.isUnreported ?? !table.wasRemoved(kernel);
+        return isUnknown && hello === undefined && !isRevoked;
+      },
       areKernelsKnown: options.isRecovered,
       mismatchOf: (id, type) => this.#mismatchOf(id, type),
       expect: (id) => hosts.expect(id),
@@ -90,7 +96,10 @@ export class Provisioning {
         kernel.reachable((host) => hosts.isUp(host)).length * 2 <= voters.length
       );
     });
-    return dependents.map((kernel) => kernel.id);
+    return [
+      ...dependents.map((kernel) => kernel.id),
+      ...(this.rentals?.unknownKernelsOn(id) ?? []),
+    ];
   }
 
   /**
@@ -226,13 +235,14 @@ export class Provisioning {
   async #release(number: number, host: LiveHost): Promise<void> {
     const { loop, hosts, log, waiters, isDiscardingOn } = this.#options;
     const { releaseMs } = this.#options.limits;
-    const isEmpty = (): boolean => !isDiscardingOn(host.id) && this.#kernelsOn(host).length === 0;
+    const isEmpty = (): boolean =>
+      !isDiscardingOn(host.id) && this.#kernelsOn(host.id).length === 0;
     await waiters.until(isEmpty, releaseMs, this.#closing.signal);
     this.#closing.signal.throwIfAborted();
     // The host was lost meanwhile, and the scheduler has been told.
     if (host.number !== number) return;
     hosts.unbind(host);
-    const kernels = this.#kernelsOn(host);
+    const kernels = this.#kernelsOn(host.id);
     if (kernels.length > 0) {
       // The host may hold the only copies of these kernels, so keep it running. It is offered to
       // the scheduler again at its next report.
@@ -260,7 +270,7 @@ export class Provisioning {
   }
 
   /** Ids of the kernels that have a replica on the host. */
-  #kernelsOn({ id }: LiveHost): string[] {
+  #kernelsOn(id: string): string[] {
     return [...this.#options.table]
       .filter((kernel) => [...kernel.members.values()].some(({ host }) => host === id))
       .map((kernel) => kernel.id);

@@ -17,6 +17,8 @@ const RENTAL = z.object({
   invitation: z.string().optional(),
   /** the public key that has used the invitation */
   key: z.string().optional(),
+  /** ids of the kernels with a replica on the machine; a new gateway has no other record of them */
+  kernels: z.array(z.string()).optional(),
 });
 const RENTALS = z.object({ v: z.literal(1), machines: z.array(RENTAL) });
 

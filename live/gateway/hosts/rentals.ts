@@ -96,6 +96,23 @@ export class Rentals implements Provisioner {
     return state === 'running' || (state === 'starting' && hosts.mismatchOf(host, type) === '');
   }
 
+  /** Stores that a replica of the kernel is about to start on the host, if the host is rented. */
+  noteReplica(host: string, kernel: string): void {
+    const machine = this.#machines.get(host);
+    const kernels = machine?.rental.kernels ?? [];
+    if (machine === undefined || kernels.includes(kernel)) return;
+    this.#update(machine, { kernels: [...kernels, kernel] });
+  }
+
+  /**
+   * The kernels that an earlier gateway put on a silent machine, and that no other host has
+   * reported. The machine may have their only copies.
+   */
+  unknownKernelsOn(host: string): string[] {
+    const kernels = this.get(host)?.kernels ?? [];
+    return kernels.filter((kernel) => this.#options.hosts.isAwaitedFor(host, kernel));
+  }
+
   /** Whether this is the secret that `up` was last given for the host. */
   hasInvited(host: string, secret: string): boolean {
     return this.get(host)?.invitation === hashOf(secret);
@@ -149,6 +166,7 @@ export class Rentals implements Provisioner {
       since,
       type,
       failure: before.failure,
+      kernels: before.kernels,
       invitation: hashOf(secret),
     };
     machine.isBusy = true;
@@ -216,6 +234,7 @@ export class Rentals implements Provisioner {
       if (!this.#closing.signal.aborted) hosts.givenBack(host);
       this.#update(machine, {
         state: 'released',
+        kernels: undefined,
         ...(machine.failedReleases > 0 && { failure: undefined }),
       });
       machine.failedReleases = 0;
@@ -241,6 +260,7 @@ export class Rentals implements Provisioner {
       else if (state === 'releasing') {
         if (now >= machine.releaseAgainAt) void this.#release(machine);
       } else if (state !== 'released') {
+        this.#updateKernels(machine);
         if (hosts.isInUse(host) || (state === 'running' && !hosts.areKernelsKnown()))
           machine.usedAt = now;
         const waitMs =
@@ -248,6 +268,13 @@ export class Rentals implements Provisioner {
         if (now - machine.usedAt >= waitMs) void this.#release(machine);
       }
     }
+  }
+
+  #updateKernels(machine: Machine): void {
+    const { host, kernels: stored = [] } = machine.rental;
+    const kernels = [...this.#options.hosts.kernelsOn(host), ...this.unknownKernelsOn(host)];
+    if (kernels.length !== stored.length || kernels.some((kernel) => !stored.includes(kernel)))
+      this.#update(machine, { kernels });
   }
 
   #update(machine: Machine, fields: Partial<Rental>): void {

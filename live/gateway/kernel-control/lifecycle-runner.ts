@@ -294,9 +294,12 @@ export class LifecycleRunner {
   }
 
   async #ask(kernel: LiveKernel, { host, request, withinMs }: LifeEffect & { kind: 'ask' }) {
-    const { links, pools, delivery, savedFirst } = this.#options;
+    const { links, pools, delivery, savedFirst, provisioning } = this.#options;
     const isStart = request.t === 'start-replica' || request.t === 'restore-replica';
-    if (isStart) pools.taken(request.pooled);
+    if (isStart) {
+      pools.taken(request.pooled);
+      provisioning.rentals?.noteReplica(host, kernel.id);
+    }
     const flushed = request.t === 'change-members' && savedFirst.flush(kernel, request.remove);
     if (flushed) await flushed;
     const answer = await links.request(host, request, withinMs);

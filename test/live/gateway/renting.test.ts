@@ -211,6 +211,21 @@ test("a machine whose agent has crashed stays only while it has a kernel's last 
   await allReleased();
 });
 
+test("a new gateway keeps a silent machine that has a kernel's only copy", async () => {
+  start([], { minHosts: 1 });
+  const id = await run('set score');
+  kit.agents.cut('h1', true);
+  restart([]);
+  await pause(60_000);
+  assert.not.ok(cloud.calls.includes('down h1'));
+  assert.match(noteOf('h1'), `kept for the kernels ${id.slice(0, 8)}`);
+  kit.agents.cut('h1', false);
+  kit.agents.hello('h1');
+  await until(() => kit.controlPlane.table.get(id) !== undefined, 'the kernel is known');
+  await kit.controlPlane.kernels.remove(id, true);
+  await until(() => cloud.file.read()!.machines[0]!.kernels!.length === 0, 'none is listed');
+});
+
 for (const fault of ['up fails late', 'no agent starts'] as const)
   test(`a machine is given back if ${fault}`, async () => {
     start([], { minHosts: 1 });

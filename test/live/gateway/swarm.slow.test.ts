@@ -56,7 +56,8 @@ const NEW_SITE_REGRESSIONS = Object.values({
 }).flat();
 const GROWTH_REGRESSIONS = Object.values({
   'a kernel keeps both copies of a move that its gateway did not finish': 432_859_333,
-});
+  "a new gateway releases a silent machine with a kernel's only copy": [824_063_769, 728_245_201],
+}).flat();
 const FAILURES_SHOWN = 20;
 
 /** What was done, and what the gateway asked of its agents. */
