@@ -203,6 +203,15 @@ def set_cursor_counts(cursor: Any, lastrowid: int | None, rowcount: int) -> None
         words[at + 2] = rowcount
 
 
+def detect_types_of(connection: Any) -> int:
+    """An argument of `sqlite3.connect` that no attribute shows. A marked twin shows its place."""
+    mark = 0x5A5A5A
+    twin = type(connection)(':memory:', detect_types=mark)
+    at = next(at for at, word in enumerate(words_of(twin)) if word & 0xFFFFFFFF == mark)
+    twin.close()
+    return words_of(connection)[at] & 0xFFFFFFFF
+
+
 def set_alias_value(alias: Any, compute: Callable | None, *value: object) -> None:
     """Completes a `type` statement that was made with the value Ellipsis."""
     require_layout('a type alias')

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote
 
+from ..internals import IS_LAYOUT_KNOWN, detect_types_of
 from ..naming import full_name
 from ..wire import connect_again, ended_cursor, set_factories
 from .calls import Call
@@ -42,22 +43,6 @@ def plain_rows(connection: Any) -> Iterator[None]:
         set_factories(connection, factories)
 
 
-def detects_types(connection: Any) -> bool:
-    """`detect_types` cannot be read back, so two queries show its effect. They read no row."""
-    if connection.execute('select 0 as "a [b]"').description[0][0] == 'a':
-        return True
-    columns = connection.execute(
-        'select t.name, c.name, c.type from sqlite_schema t, pragma_table_xinfo(t.name) c'
-        ' where t.rootpage > 0').fetchall()
-    for table, column, kind in columns:
-        if kind.replace('(', ' ').partition(' ')[0].upper() in sys.modules['sqlite3'].converters:
-            names = tuple(name.replace('"', '""') for name in (column, table))
-            # In a column that is converted, an empty blob becomes None without a call.
-            query = 'select "%s" from "%s" where 0 union all select zeroblob(0)' % names
-            return connection.execute(query).fetchall() == [(None,)]
-    return False
-
-
 def is_open_here(path: str) -> bool:
     """Whether this process has a descriptor of the file that is now at `path`."""
     if not os.path.exists(path):
@@ -87,8 +72,8 @@ def database_obstacle(connection: Any) -> str:
             return 'with functions or collations of your own'
         if connection.execute('pragma locking_mode').fetchall() == [('exclusive',)]:
             return 'with an exclusive lock'
-        if detects_types(connection):
-            return 'with detect_types'
+        if not IS_LAYOUT_KNOWN:
+            return 'in this build of Python'
         if not path and database_bytes(connection) > DATABASE_BYTES:
             return f'with more than {DATABASE_BYTES >> 20} MB in memory'
     return ''
@@ -124,11 +109,13 @@ def database_again(connection: Any) -> 'tuple | None':
             # `serialize` raises for an empty database.
             content = connection.serialize() if database_bytes(connection) else b''
         settings = settings_of(connection) - settings_of(type(connection)(':memory:'))
-        made = Call(connect_again, path, connection.isolation_level, content)
+        types = detect_types_of(connection)
+        made = Call(connect_again, path, connection.isolation_level, content, types)
         if path and is_read_only(connection):
             made = Call(functools.partial(
                 sys.modules['sqlite3'].connect, f'file:{quote(path)}?mode=ro', uri=True,
-                isolation_level=connection.isolation_level, check_same_thread=False))
+                isolation_level=connection.isolation_level, check_same_thread=False,
+                detect_types=types))
     steps = [made, Call(operator.methodcaller('executescript', ''.join(sorted(settings))), made)]
     if getattr(connection, 'autocommit', None) is True:
         steps.append(Call(setattr, made, 'autocommit', True))

@@ -70,13 +70,14 @@ def set_context_variable(variable, state):
     variable.set(state[0])
 
 
-def connect_again(path, isolation, content):
+def connect_again(path, isolation, content, detect_types=0):
     sqlite3 = importlib.import_module('sqlite3')
     # `mode=rw`: a file that is not on this host shall not be made, and be empty.
     mode = 'ro' if Sandbox.scratch else 'rw'
     target = ':memory:' if content is not None else f'file:{quote(path)}?mode={mode}'
     connection = sqlite3.connect(
-        target, isolation_level=isolation, check_same_thread=False, uri=content is None)
+        target, isolation_level=isolation, check_same_thread=False, uri=content is None,
+        detect_types=detect_types)
     if content:
         # A deserialized database has a size limit, and some versions report a file name for it.
         with contextlib.closing(sqlite3.connect(':memory:')) as copy:
