@@ -48,6 +48,7 @@ READ_BACK = {
     'dask': 'set',
     'datasets': REPEATED['datasets'],
     'decimal': 'setcontext',
+    'dotenv': 'load_dotenv',
     'gymnasium': 'register register_envs',
     'jax': r'config\.update register_(pytree\w+|dataclass|static)',
     '(tensorflow|keras)': 'set_(global|dtype)_policy register_keras_serializable',

@@ -22,6 +22,7 @@ from typing import Any
 from ..cell_names import no_syntax_warnings
 from ..kernel import HELPER
 from ..naming import is_users_module, module_names, place_of_export
+from ..tested_libraries import TESTED
 from .attached import FUNCTIONS, is_call_of, watch_target
 from .known_calls import REPEATED, is_listed, only_looks, path_of
 from .module_variables import is_saved_with_module
@@ -30,8 +31,11 @@ from .portable import library_of, package_of_library, portable_tree
 SETS_UP = re.compile(
     r'(?:un|omp_)?(?:set|use|register|enable|disable|install|reset|switch|activate|patch'
     r'|config|configure|option|extension|monkey)(?:_.*|[A-Z].*)?$'
-    r'|set(?:errcall|context)$|init_(?:session|notebook.*)$|output_notebook$|pickle$'
+    r'|set(?:errcall|context)$|init_(?:session|notebook.*)$|output_notebook$|pickle$|addfont$'
 )
+# In an untested library, these count too if their result is not used, as in `Faker.seed(0)`.
+FILLS = re.compile(
+    r'(?:manual_|random_)?seed|srand$|[iI]nit(?:iali[sz]e)?(?:$|_)|(?:add|del|load)_')
 # Methods that change an object which a library holds, as in `lib.NAMES.append(…)`.
 CHANGES = frozenset('append extend insert add update remove clear pop discard setdefault'.split())
 # Magics that set something no adapter knows.
@@ -49,7 +53,7 @@ LEFT_ALONE = frozenset(
 WORTH = re.compile(
     r'^\s*[%@]|\.\w+(?:\[[^]\n]*\])?\s*[-+*/|&]?=(?!=)'
     r'|(?:set|use|regist|able|install|reload|switch|activate|patch|config|option|extension|monkey'
-    r'|init_|notebook|pandas|apply|append|extend|insert|add|update|remove|clear|pop'
+    r'|[iI]nit|seed|srand|load_|del_|notebook|pandas|apply|append|extend|insert|add|update|remove|clear|pop'
     r'|discard|pickle|capture|magic|delattr|vars|sql|execute)\w*\(|^\s*del ',
     re.MULTILINE,
 )
@@ -127,18 +131,20 @@ def with_locals(tree: ast.AST, names: dict) -> Mapping:
 
 def set_up_calls(tree: ast.AST, names: Mapping) -> Iterator[ast.Call]:
     """All in the tree, whether or not they ran. A `with` statement undoes its own setting."""
-    undone = set()
+    undone, unused = set(), set()
     for node in ast.walk(tree):
         if isinstance(node, ast.withitem):
             undone.add(node.context_expr)
+        elif isinstance(node, ast.Expr):
+            unused.add(node.value)
         bare = [ast.Call(each, [ast.Name('decorated', ast.Load())], [])
                 for each in getattr(node, 'decorator_list', ()) if not isinstance(each, ast.Call)]
         for call in [node] if isinstance(node, ast.Call) else bare:
-            if call not in undone and sets_up(call, names):
+            if call not in undone and sets_up(call, names, call in unused):
                 yield call
 
 
-def sets_up(call: ast.Call, names: Mapping) -> bool:
+def sets_up(call: ast.Call, names: Mapping, is_result_unused: bool) -> bool:
     library: Any = library_of(call.func, names)
     # A function may have been imported under another name.
     name = getattr(call.func, 'attr', None) or type(library) in FUNCTIONS and library.__name__
@@ -152,7 +158,9 @@ def sets_up(call: ast.Call, names: Mapping) -> bool:
         return getattr(call.args[0], 'value', '') in MAGICS
     if path in ('duckdb.sql', 'duckdb.execute') and call.args:
         return bool(SETS_UP_IN_SQL.search(str(getattr(call.args[0], 'value', ''))))
-    if name not in CHANGES and not SETS_UP.match(name) or not isinstance(function, ast.Attribute):
+    fills = is_result_unused and FILLS.match(name) and package_of_library(library) not in TESTED
+    is_likely = fills or name in CHANGES or SETS_UP.match(name)
+    if not is_likely or not isinstance(function, ast.Attribute):
         return False
     # The name of a user's function says nothing about its effects, so its source is searched.
     is_users = is_saved_with_module(ast.unparse(function) + '(')
