@@ -17,7 +17,7 @@ from importlib import metadata
 def version(name):
     try: return metadata.version(name)
     except Exception: return ''
-names = 'numpy pandas torch matplotlib joblib tqdm pytest hypothesis ipywidgets'.split()
+names = 'numpy pandas torch matplotlib joblib tqdm pytest hypothesis ipywidgets loguru'.split()
 print(json.dumps([sys.executable, version('ipykernel'), [n for n in names if version(n)]]))
 `;
 

@@ -1,10 +1,12 @@
 """Loguru: the sinks, levels and filters of its one logger."""
 
 import atexit
+import io
+import os
 import sys
 
 from ..naming import loaded
-from ..support import place
+from ..support import ON_TAKEOVER, place
 
 
 @place('sinks of loguru')
@@ -32,3 +34,16 @@ class Sinks:
         logger._core = value['core']
         # At its exit, a standby would compress or delete the files that the kernel still writes.
         atexit.unregister(logger.remove)
+
+
+def recognise_files() -> None:
+    """With `watch=True`, a sink reopens a file whose device number differs, as on another host."""
+    for handler in getattr(Sinks.take().get('core'), 'handlers', {}).values():
+        sink = getattr(handler._sink, '__dict__', {})
+        file = sink.get('_file')
+        if sink.get('_watch') and isinstance(file, io.IOBase) and not file.closed:
+            status = os.fstat(file.fileno())
+            sink.update(_file_dev=status.st_dev, _file_ino=status.st_ino)
+
+
+ON_TAKEOVER.append(recognise_files)

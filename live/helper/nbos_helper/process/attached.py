@@ -8,6 +8,7 @@ import ast
 import contextlib
 import functools
 import inspect
+import io
 import logging
 import os
 import sys
@@ -23,7 +24,7 @@ from ..library_tables import namespace_of
 from ..namespace.units import LAST_ERROR
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
 from ..problems import MAY_LOSE_SETTINGS, Problems, noting, restoring, saving
-from ..support import PLACES, UNWATCHED_MODULES, place
+from ..support import ON_TAKEOVER, PLACES, UNWATCHED_MODULES, place
 from .known_calls import only_looks
 from .module_variables import IMPORTED, is_saved_with_module
 from .portable import library_of, module_of, package_of_library, portable
@@ -165,6 +166,19 @@ class LogHandlers:
                     vars(each).update(mode='a', _closed=False)
                 elif isinstance(each, logging.FileHandler) and each.stream.seekable():
                     each.stream.seek(0, os.SEEK_END)
+
+    @staticmethod
+    def recognise_files() -> None:
+        """A `WatchedFileHandler` reopens a file whose device number differs, as on another host."""
+        for handlers in LogHandlers.take().values():
+            for each in handlers:
+                stream = vars(each).get('stream')
+                if 'ino' in vars(each) and isinstance(stream, io.IOBase) and not stream.closed:
+                    status = os.fstat(stream.fileno())
+                    vars(each).update(dev=status.st_dev, ino=status.st_ino)
+
+
+ON_TAKEOVER.append(LogHandlers.recognise_files)
 
 
 @place(LAST_ERROR)

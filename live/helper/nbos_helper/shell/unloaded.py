@@ -31,6 +31,7 @@ from ..process.repeated_imports import NOT_IMPORTED, not_imported
 from ..process.streams import put_streams
 from ..process.torch_contexts import contexts_aside
 from ..process.world import Sources, listed
+from ..wire.files import rewind_emptied
 from .progress import refusing_imports
 from .records import TRACKER, attach_loaded, remaining_unit
 
@@ -139,6 +140,7 @@ def retry_after_import() -> None:
     if has_new_module():
         with loading():
             load_again(set(failed_records()))
+            rewind_emptied()
 
 
 def keep_settings_around(name: str) -> Callable[[], None] | None:
@@ -148,6 +150,7 @@ def keep_settings_around(name: str) -> Callable[[], None] | None:
     back = contextlib.ExitStack()
     back.enter_context(keeping_settings())
     back.callback(LogHandlers.resume_files)
+    back.callback(rewind_emptied)
     if sinks := Sinks.set_aside():
         back.callback(Sinks.give, sinks)
     for place in (LogHandlers, LogFilters, ModuleValues):

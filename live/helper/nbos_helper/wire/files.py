@@ -23,6 +23,8 @@ NOT_KEPT = 'what you write to it is not kept'
 GOES_ON = 'writing goes on at its end'
 # Restored file object → its saved position, if it was writing at the end of its file.
 AT_END: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
+# The restored file objects that were opened with mode `w`.
+WRITERS: weakref.WeakSet[Any] = weakref.WeakSet()
 
 
 def is_replaced(path: str) -> bool:
@@ -68,6 +70,8 @@ def open_again(name: Any, mode: str, again: str, place: int, options: dict) -> A
     is_at_end = not is_gone and SAVED_FILES.get(path, ())[2:3] == (place,)
     if is_at_end and not set(mode).isdisjoint('wx'):
         AT_END[file] = place
+    if 'w' in mode:
+        WRITERS.add(file)
     return file
 
 
@@ -84,6 +88,16 @@ def skip_later_writes() -> None:
 
 
 ON_TAKEOVER.append(skip_later_writes)
+
+
+def rewind_emptied() -> None:
+    """Call after the import of a waiting module, which may have emptied its files again.
+
+    A write at the saved position would fill the file with zero bytes up to there.
+    """
+    for file in list(WRITERS):
+        if not file.closed and file.tell() > os.fstat(file.fileno()).st_size:
+            file.seek(0, os.SEEK_END)
 
 
 def make_memmap(filename: str, mode: str, offset: int, shape: tuple, dtype: Any, order: str) -> Any:
