@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -88,6 +88,16 @@ testWithPart(test, missingKernel, 'a namesake in another folder has its own kern
   assert.is((await nbos(['exec', 'a.ipynb', 'x'], { cwd })).status, 1);
   const code = 'import os; print("x" in dir(), os.path.basename(os.getcwd()))';
   assert.is(await works(['exec', 'a.ipynb', '--create', code], { cwd }), 'False other\n');
+});
+
+testWithPart(test, missingKernel, 'says what a new process could not restore', async () => {
+  writeFileSync(join(workspace, 'packing.py'), 'import zlib\npacker = zlib.compressobj()\n');
+  await works(['exec', 'a.ipynb', 'import packing']);
+  await works(['sleep', 'a.ipynb']);
+  const { stdout, stderr } = await nbos(['exec', 'a.ipynb', 'print(x)']);
+  assert.is(stdout, '1\n');
+  assert.match(stderr, 'NotebookOS: the import has made `packing.packer` anew');
+  await works(['exec', 'a.ipynb', 'del packing.packer']);
 });
 
 testWithPart(test, missingKernel, 'images and long output go to files', async () => {

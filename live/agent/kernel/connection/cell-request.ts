@@ -29,7 +29,9 @@ export function requestOf(
   const content = parseObject(bytesOf(request.content)) ?? {};
   const { code, silent } = content;
   const announced = mayAnnounce && typeof code === 'string' && !silent;
-  if (nbos !== undefined) metadata['nbos'] = { announced, ...nbos };
+  // A client that names no cell, such as `nbos exec`, asks for notes in this field.
+  const { notices } = Object(metadata['nbos']);
+  if (nbos !== undefined) metadata['nbos'] = { announced, notices, ...nbos };
   // The gateway queues cells and handles stop_on_error itself. The kernel would abort any request
   // that arrives just after an error, whoever sent it.
   content['stop_on_error'] = false;

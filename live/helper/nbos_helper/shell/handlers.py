@@ -207,7 +207,7 @@ def wrap_execute_request(original):
             return
         HELPER.cell = cell
         # Programs that run a notebook name no cell, and compare what they get.
-        HELPER.is_watched = 'cellId' in metadata or 'deletedCells' in metadata
+        HELPER.is_watched = 'cellId' in metadata or 'deletedCells' in metadata or 'notices' in cell
         with noting('the process could not be prepared for this cell'):
             prepare_cell(cell)
         try:
