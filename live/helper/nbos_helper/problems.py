@@ -10,6 +10,8 @@ MAY_LOSE_SETTINGS = 'a change to a library could not be followed, and may be los
 UNRESTORED = (
     '%s could not be restored whole in this process (%s). Run the cells that set it up again.'
 )
+UNCACHED = ('these functions have lost their cached results in this process, so a call may '
+            'return another value or object than before')
 
 
 class ImportRefused(Exception):
@@ -27,6 +29,8 @@ class Problems:
     unrestored: dict[str, str] = {}
     # A consequence → its error, or '' once the user has been told.
     others: dict[str, str] = {}
+    # The cached functions that are in a note of this process.
+    uncached: set[str] = set()
 
     @staticmethod
     def take_notes() -> list[str]:
@@ -34,6 +38,13 @@ class Problems:
         notes += [f'{what} ({error}).' for what, error in Problems.others.items() if error]
         Problems.unrestored, Problems.others = {}, dict.fromkeys(Problems.others, '')
         return notes
+
+
+def note_uncached(names: list[str]) -> None:
+    """Adds to the one note that is due."""
+    if fresh := [f'`{each}`' for each in names if each not in Problems.uncached]:
+        Problems.uncached.update(names)
+        Problems.others[UNCACHED] = ', '.join(filter(None, [Problems.others.get(UNCACHED), *fresh]))
 
 
 def error_text(error: BaseException) -> str:

@@ -7,14 +7,15 @@ with something in the place of the function that gives the results back.
 import gc
 
 from ..class_making import BY_NAME_ONLY
-from ..naming import is_importable, is_plain, type_name
+from ..naming import is_importable, is_plain, is_users_module, type_name
 from ..wire import make_remembering, set_remembered
 
 # More results than this are made again.
 MOST_RESULTS = 10_000
 # Packages whose objects are data. Results of others, connections for one, are made again.
 DATA_PACKAGES = frozenset(
-    'builtins collections datetime decimal numpy pandas pathlib polars torch uuid'.split())
+    'builtins collections datetime decimal fractions numpy pandas pathlib polars torch uuid'
+    .split())
 
 
 def reduce_lru_cache(pickler, wrapper):
@@ -29,6 +30,8 @@ def reduce_lru_cache(pickler, wrapper):
                  if is_data(result)]
     made = (wrapper.__wrapped__, info.maxsize, is_typed)
     state = (dict(vars(wrapper)), calls, info.hits, info.misses)
+    if len(calls) < info.currsize and is_users_module(vars(wrapper).get('__module__')):
+        state += (vars(wrapper).get('__qualname__', 'a cached function'),)
     return make_remembering, made, state, None, None, set_remembered
 
 

@@ -30,7 +30,7 @@ from ..pickling.caches import is_data
 from ..pickling.made_again import Plain
 from .ambient import START
 from .module_holders import (
-    MAX_LAYERS, STATE, Text, cache_of, dispatcher_of, state_of, stateful_closures,
+    MAX_LAYERS, STATE, Text, cache_of, dispatcher_of, enclosed_by, state_of, stateful_closures,
 )
 from .portable import CODE, module_of
 
@@ -278,7 +278,8 @@ def filled_cache(value: Any) -> object:
         if type(value) in (staticmethod, classmethod, property):
             value = value.fget if type(value) is property else value.__func__
         elif type(value) is types.FunctionType:
-            value = vars(value).get('__wrapped__')
+            caches = (each for each in enclosed_by(value).values() if type(each) is CACHED_FUNCTION)
+            value = next(caches, vars(value).get('__wrapped__'))
         else:
             break
     if type(value) is not CACHED_FUNCTION or not value.cache_info().currsize:

@@ -6,7 +6,7 @@ import sys
 from typing import Any
 
 from ..pickling.whole import can_travel
-from ..problems import Problems, noting
+from ..problems import Problems, note_uncached, noting
 from ..support import MODULE_VARIABLES, place
 from ..gpu.imports import GPU_IMPORTS
 from .attached import ModuleValues
@@ -27,8 +27,6 @@ TEXT = '__nbos_text__'
 LAST_CALL = '__nbos_last_call__'
 # The functions whose cached results a new process lacks.
 CACHING = '__nbos_caching__'
-UNCACHED = ('these functions have lost their cached results in this process, so a call may '
-            'return another value or object than before')
 # The objects that the import has made, and that cannot be saved.
 UNSAVED = '__nbos_unsaved__'
 MADE_ANEW = 'the import has made %s anew in this process, without later changes'
@@ -42,8 +40,6 @@ class OwnValues:
     unplaced: dict[tuple, object] = {}
     # The names of the objects that the last `take` has left out, because they cannot be saved.
     unsaved: list[str] = []
-    # The cached functions that are in a note of this process.
-    uncached: set[str] = set()
 
     @staticmethod
     def take():
@@ -117,13 +113,6 @@ class OwnValues:
             if name not in missing and key != LAST_CALL:
                 with noting(f'the variables of the module {name} could not be restored'):
                     put_value(name, cls, key, each, shared)
-
-
-def note_uncached(names: list[str]) -> None:
-    """Adds to the one note that is due."""
-    if fresh := [f'`{each}`' for each in names if each not in OwnValues.uncached]:
-        OwnValues.uncached.update(names)
-        Problems.others[UNCACHED] = ', '.join(filter(None, [Problems.others.get(UNCACHED), *fresh]))
 
 
 def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> None:

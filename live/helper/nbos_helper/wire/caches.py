@@ -3,6 +3,7 @@
 import functools
 
 from ..internals import fill_lru_cache
+from ..problems import note_uncached
 
 
 def make_remembering(function, most, is_typed):
@@ -10,7 +11,11 @@ def make_remembering(function, most, is_typed):
 
 
 def set_remembered(wrapper, state):
-    """`state`: attributes, calls with their results, and how often the cache was asked."""
-    attributes, calls, hits, misses = state
+    """`state`: attributes, calls with their results, and how often the cache was asked.
+
+    The function's name follows if some results were not saved.
+    """
+    attributes, calls, hits, misses, *incomplete = state
+    note_uncached(incomplete)
     vars(wrapper).update(attributes)
     fill_lru_cache(wrapper, calls, hits, misses)
