@@ -12,7 +12,7 @@ export interface SavingStatus {
   readonly reason: string;
 }
 
-/** The label that users see for each saving state of a kernel; see docs/guarantees.md. */
+/** The label that users see for each saving state; see docs/reference/saving-rules.md. */
 export const SAVING_LABELS = {
   saved: 'State saved',
   caveats: 'Saved with caveats',
