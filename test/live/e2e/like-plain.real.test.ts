@@ -317,6 +317,8 @@ for (const site of SITES)
 
 /** What a plain kernel with the first cell takes, and the neighbour's interpreter. */
 const PLAIN_MB = 80;
+/** After a slow save, the next one would wait for an idle minute, as long as `Pair.saved`. */
+const SHORT_IDLE = ['--set', 'saveIdleMs=2000'];
 const WAKES_ON_FULL_DISK = 432_859_322;
 
 testWithPart(
@@ -329,7 +331,8 @@ testWithPart(
     try {
       for (const seed of seedsWith(seedCount(4), [WAKES_ON_FULL_DISK])) {
         const { diskMb, memoryMb, valuesMb, steps } = tightDayOf(seed);
-        await onSmallMachine({ diskMb, words: ['--workspace', workspace] }, async (machine) => {
+        const words = ['--workspace', workspace, ...SHORT_IDLE];
+        await onSmallMachine({ diskMb, words }, async (machine) => {
           // The service's own memory comes on top, as does the disk, which is a tmpfs.
           machine.memory.limit(machine.memory.usedMb() + diskMb + memoryMb);
           const neighbour = new Neighbour(machine, 0.9 * memoryMb - PLAIN_MB - valuesMb);
