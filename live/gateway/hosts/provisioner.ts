@@ -30,8 +30,8 @@ export interface KnownHosts {
   /** ids of the kernels that have a replica on the host */
   kernelsOn(host: string): string[];
   /**
-   * Whether only the host can still tell this gateway of the kernel: no host has reported the kernel,
-   * and this host has neither connected nor been revoked.
+   * Whether only the host can still tell this gateway of the kernel: no host has reported the
+   * kernel, and this host has neither connected nor been revoked.
    */
   isAwaitedFor(host: string, kernel: string): boolean;
   /** false until the hosts have told a new gateway their kernels */
