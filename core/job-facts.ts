@@ -10,6 +10,11 @@ export interface JobFacts {
   readonly priority: number;
   /** when the job should be finished, on the same clock as `submittedAtMs`; -1 for no deadline */
   readonly deadlineMs: number;
+  /**
+   * The peak memory on one GPU that the trace records for the job; absent if it records none, and
+   * in the live system. Reading it is foresight, like reading `expectedMs`.
+   */
+  readonly expectedPeakMb?: number | undefined;
 }
 
 export const NO_JOB_FACTS: JobFacts = { model: '', user: '', priority: 0, deadlineMs: -1 };

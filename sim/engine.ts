@@ -5,7 +5,7 @@ import type { JobFacts } from '../core/job-facts.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import { Core } from '../core/scheduler.ts';
 import { type CoreOptions, knowsUsers } from '../core/state/state.ts';
-import type { Trace } from '../traces/native/trace.ts';
+import { type Trace, UNKNOWN_MB } from '../traces/native/trace.ts';
 import { DEVICE_EXCLUDED_MS, FaultPlan } from './chance/faults.ts';
 import { needsWholeGpus } from './chance/gpu-habits.ts';
 import { Latencies } from './chance/latency.ts';
@@ -54,7 +54,7 @@ export class Engine {
   private readonly observer: Observer;
   private readonly gpuTypes: readonly string[];
   private readonly randomFaults: boolean;
-  /** whether the policy has a function that could read a job's model, user, priority or deadline */
+  /** whether the policy has a function that could read a job's facts, such as its user or its peak */
   private readonly readsJobs: boolean;
   /** true while the events of one report are dispatched, which the scheduler must see together */
   private isBatching = false;
@@ -82,7 +82,9 @@ export class Engine {
     this.gpuTypes = trace.gpuTypes;
     this.core = Core.create(config, policy, { ...options, spreads: true });
     this.readsJobs =
-      knowsUsers(this.core.state) || Boolean(policy.order ?? policy.rate ?? policy.place);
+      knowsUsers(this.core.state) ||
+      Boolean(policy.order ?? policy.rate ?? policy.place) ||
+      trace.sessions.gpuMemoryMb !== undefined;
     if (needsWholeGpus(trace, config)) this.wholeGpus = true;
     const latencies = new Latencies(config);
     this.faults = new FaultPlan(config);
@@ -269,11 +271,13 @@ export class Engine {
   private jobFacts(session: number, index: number): JobFacts {
     const { sessions, cells, models, users } = this.trace;
     const dueInMs = cells.dueInMs?.[index] ?? -1;
+    const peakMb = sessions.gpuMemoryMb?.[session] ?? UNKNOWN_MB;
     return {
       model: models[cells.model[index]!]!,
       user: users[sessions.user[session]!]!,
       priority: cells.priority?.[index] ?? 0,
       deadlineMs: dueInMs === -1 ? -1 : this.workload.submittedAt[session]! + dueInMs,
+      expectedPeakMb: peakMb === UNKNOWN_MB ? undefined : peakMb,
     };
   }
 

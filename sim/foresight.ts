@@ -2,21 +2,21 @@ import type { Config } from '../core/config/options.ts';
 import type { Policy } from '../core/policies/policy.ts';
 
 /**
- * Detects policies that read `expectedMs`. Only the simulator knows run times in advance, so their
- * results are flagged. The policy's source is searched, because intercepting reads would slow every
- * policy down.
+ * Detects policies that read `expectedMs` or `expectedPeakMb`. Only the simulator knows those in
+ * advance, so their results are flagged. The policy's source is searched, because intercepting
+ * reads would slow every policy down.
  */
-const READ = /\bexpectedMs\b/;
+const READ = /\bexpected(Ms|PeakMb)\b/;
 
 /**
- * Policies wrapped by `guardPolicy` whose original code reads `expectedMs`. They are listed here
+ * Policies wrapped by `guardPolicy` whose original code reads the future. They are listed here
  * because searching the wrappers' source text would not find the read.
  */
 const READERS = new WeakSet<Policy>();
 
 /**
- * Records that the wrapped policy `guarded` knows run times in advance, if the original `policy` or
- * its source file mentions `expectedMs`. Returns `guarded`.
+ * Records that the wrapped policy `guarded` knows the future, if the original `policy` or its source
+ * file mentions such a field. Returns `guarded`.
  */
 export function noteForesight(guarded: Policy, policy: Policy, fileText = ''): Policy {
   const code = fileText.replace(/\/\*.*?\*\/|\/\/[^\n]*/gs, '');
@@ -24,7 +24,7 @@ export function noteForesight(guarded: Policy, policy: Policy, fileText = ''): P
   return guarded;
 }
 
-/** Whether scheduling uses cells' run times in advance, which only a simulation can know. */
+/** Whether scheduling uses cells' run times or peaks in advance, which only a simulation can know. */
 export function knowsFuture(policy: Policy, { queueOrder }: Config): boolean {
   return queueOrder === 'sjf' || reads(policy);
 }

@@ -142,11 +142,13 @@ function checkPlace(
 }
 
 /**
- * Writes a message to stdout as one JSON line. Omits the cells' run times (`expectedMs`), which a
- * real scheduler would not know in advance.
+ * Writes a message to stdout as one JSON line. Omits the cells' run times and peaks, which a real
+ * scheduler would not know in advance.
  */
 function send(message: object): void {
-  const text = JSON.stringify(message, (key, value) => (key === 'expectedMs' ? undefined : value));
+  const text = JSON.stringify(message, (key, value) =>
+    key === 'expectedMs' || key === 'expectedPeakMb' ? undefined : value,
+  );
   const bytes = Buffer.from(`${text}\n`);
   for (let at = 0; at < bytes.length; ) at += blocking(() => writeSync(1, bytes, at));
 }

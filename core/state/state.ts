@@ -282,7 +282,7 @@ function queueComparator(
  * Builds a policy's view of an execution. If `now` is given, `servedMs` includes the current run.
  */
 export function viewOf(execution: Execution, now = -1): ExecutionView {
-  const { model, user, priority, deadlineMs } = execution.job ?? NO_JOB_FACTS;
+  const { model, user, priority, deadlineMs, expectedPeakMb } = execution.job ?? NO_JOB_FACTS;
   const running = execution.state === 'running' && now >= 0;
   return {
     id: execution.id,
@@ -303,6 +303,7 @@ export function viewOf(execution: Execution, now = -1): ExecutionView {
     user,
     priority,
     deadlineMs,
+    expectedPeakMb,
   };
 }
 

@@ -39,7 +39,10 @@ export function inWords(verdicts: readonly Verdict[]): Sentences {
   ];
   const caveats = [
     ...about(unlike, `did not do the same work as ${baseline}: do not compare GPU-hours.`),
-    ...about(seers, 'knew how long each cell would run, which no live system does.'),
+    ...about(
+      seers,
+      "knew each cell's run time or peak memory in advance, which no live system does.",
+    ),
   ];
   return { findings, caveats };
 }

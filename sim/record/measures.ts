@@ -113,7 +113,7 @@ export const MEASURES: readonly Measure[] = [
   },
   column('bound_gpu_hours', 'GPU-hours bound to running cells'),
   ...IDLE_HOURS,
-  { ...column('knows_future', 'knows run times in advance (1: yes)'), isRare: true },
+  { ...column('knows_future', 'knows run times or peaks in advance (1: yes)'), isRare: true },
   { ...column('state_losses', 'times that users lost their variables'), isRare: true },
   { ...column('rerun_gpu_hours', 'GPU-hours to make them again'), isRare: true },
   column('tct_mean_ms', 'task completion time, mean'),

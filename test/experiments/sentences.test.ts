@@ -88,7 +88,7 @@ test('different numbers never look alike', () => {
 
 test('a policy that knows the future is named', () => {
   const sentences = allSentences([BASE, { ...verdict('a', 0.5, 3), knowsFuture: true }]);
-  assert.match(sentences.at(-1)!, 'a knew how long each cell would run');
+  assert.match(sentences.at(-1)!, "a knew each cell's run time or peak memory");
 });
 
 test('a tie is not told as a saving of 0 %', () => {

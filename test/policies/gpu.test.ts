@@ -6,7 +6,7 @@ import { shared } from '../../core/policies/shared.ts';
 import { adoptPolicy, configFor } from '../../sim/policy-file.ts';
 import { assumedModelsOf } from '../../sim/scenarios.ts';
 import { simulate } from '../../sim/simulate.ts';
-import type { Trace } from '../../traces/native/trace.ts';
+import { type Trace, UNKNOWN_MB } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { type Cell, notebooks } from '../sim/run-cells.ts';
 
@@ -47,6 +47,19 @@ test('a cell gets the chosen GPU, and the policy sees true memory and load', asy
     ['running', 'running'],
   );
   assert.equal([host.idleVramMb, host.gpus[0]!.freeMb], [24_000 + freeMb, 24_000]);
+});
+
+test("a policy can read a job's recorded peak, and is then marked as knowing the future", async () => {
+  const seen = new Set<number | undefined>();
+  const gpu: PolicyParts['gpu'] = (offers, { expectedPeakMb }) => {
+    seen.add(expectedPeakMb);
+    return offers[0];
+  };
+  assert.is((await run({ gpu })).summary['knows_future'], 1);
+  const gpuMemoryMb = [6_500, UNKNOWN_MB, 6_500];
+  await run({ gpu }, {}, { ...JOBS, sessions: { ...JOBS.sessions, gpuMemoryMb } });
+  assert.equal([...seen], [6_500, undefined]);
+  assert.is((await run({})).summary['knows_future'], 0);
 });
 
 test('a cell that the policy lets wait starts once its GPU is calm', async () => {
