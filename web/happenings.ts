@@ -22,6 +22,8 @@ const KIND_OF: Readonly<Record<HappeningKind, Kind>> = {
   closed: 'notebooks',
   migrate: 'notebooks',
   'replica-lost': 'notebooks',
+  park: 'notebooks',
+  return: 'notebooks',
   wait: 'cells',
   start: 'cells',
   reply: 'cells',
@@ -131,6 +133,10 @@ function textOf({ kind: what, host, gpus, detail }: Happening): string {
     case 'start':
       if (detail === 'adopted') return `had unfinished work on ${host} when the gateway started`;
       return `started a cell${host === '' ? '' : ` on ${host}`}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
+    case 'park':
+      return 'was parked in RAM to make room';
+    case 'return':
+      return `returned to its GPU on ${host}`;
     case 'suspend':
       return 'was suspended for another cell';
     case 'resume':

@@ -1,4 +1,7 @@
+import { memoryTotals } from '../core/gpus/usage.ts';
 import { type FullDisk, fullDiskText } from '../live/api/disks.ts';
+import type { NamedUsage } from '../live/api/gpu-usage.ts';
+import { sizeText } from './gpu-bars.tsx';
 import type { ViewTotals } from './model/view.ts';
 import { type Fault, faultsOf, type HostRow, type NotebookRow } from './rows.ts';
 
@@ -7,6 +10,7 @@ const IN_SERVICE: readonly HostRow['state'][] = ['up', 'reserved', 'suspect'];
 interface HealthProps {
   hosts: readonly HostRow[];
   notebooks: readonly NotebookRow[];
+  usage: NamedUsage;
   /** cluster-wide counts of GPUs, hosts and notebooks, including those of other users */
   totals: ViewTotals | undefined;
   fullDisks: readonly FullDisk[];
@@ -25,6 +29,7 @@ interface HealthProps {
 export function Health({
   hosts,
   notebooks,
+  usage,
   totals,
   fullDisks,
   problems,
@@ -38,7 +43,7 @@ export function Health({
     : [...faultsOf(hosts, notebooks), ...fullDisks.map(fullDiskText), ...problems];
   const inService = hosts.filter(({ state }) => IN_SERVICE.includes(state)).length;
   const { gpus = 0, boundGpus = 0, running = 0, waiting = 0 } = totals ?? {};
-  const idle = (totals?.notebooks ?? 0) - running - waiting - asleep;
+  const idle = (totals?.notebooks ?? 0) - running - waiting - asleep - usage.parked.length;
   return (
     <section class="health" aria-label="System status">
       <div role="status">
@@ -53,17 +58,12 @@ export function Health({
         <p class="help">Loading …</p>
       ) : (
         <ul class="totals">
-          <li>
-            <b>
-              {boundGpus} <small>of {gpus}</small>
-            </b>{' '}
-            GPUs in use
-            <meter min={0} max={Math.max(1, gpus)} value={boundGpus} aria-label="GPUs in use" />
-          </li>
+          <InUse usage={usage} totals={totals} />
           <Total value={running} what="running" />
           <Total value={waiting} what="waiting" />
           {waitingJobs > 0 && !isPast && <Total value={waitingJobs} what="in the job queue" />}
           <Total value={Math.max(0, idle)} what="idle" />
+          {usage.parked.length > 0 && <Total value={usage.parked.length} what="parked" />}
           <Total value={asleep} what="hibernated" />
           <li>
             <b>
@@ -75,6 +75,24 @@ export function Health({
         </ul>
       )}
     </section>
+  );
+}
+
+/** How much of the GPUs' memory is in use, or how many GPUs if their sizes are unknown. */
+function InUse({ usage, totals }: { usage: NamedUsage; totals: ViewTotals }) {
+  const { total, running, idle, waiting, outside } = memoryTotals(usage);
+  const hasSizes = total > 0;
+  const used = hasSizes ? running + idle + waiting + outside : totals.boundGpus;
+  const what = hasSizes ? 'GPU memory in use' : 'GPUs in use';
+  return (
+    <li>
+      <b>
+        {hasSizes ? sizeText(used).replace(' GB', '') : used}{' '}
+        <small>of {hasSizes ? sizeText(total) : totals.gpus}</small>
+      </b>{' '}
+      {what}
+      <meter min={0} max={total || totals.gpus || 1} value={used} aria-label={what} />
+    </li>
   );
 }
 

@@ -1,5 +1,7 @@
-import type { HostStatus, UserUsage } from '../live/api/admin-types.ts';
+import { memoryTotals, sumMb } from '../core/gpus/usage.ts';
+import type { UserUsage } from '../live/api/admin-types.ts';
 import { gbText } from '../live/wire/gpu-memory.ts';
+import type { HostRow } from './rows.ts';
 
 /** The wording of the home page. It leaves out figures on which nobody would act. */
 
@@ -7,14 +9,18 @@ import { gbText } from '../live/wire/gpu-memory.ts';
 const NEAR_LIMIT = 0.5;
 const MIN_SHOWN_MB = 100;
 
-/** How many of a host's GPUs a new cell could use. */
-export function freeGpusText(host: HostStatus): string {
-  const { state, gpus, gpusCommitted, excludedGpus = [], gpuUse = [] } = host;
-  if (state !== 'up' && state !== 'idle') return 'out of service';
-  const free = Math.max(0, Math.floor(gpus - gpusCommitted - excludedGpus.length));
-  const shared = gpuUse.filter((use) => use === 'shared').length;
-  if (shared === 0) return `${free} of ${gpus} free`;
-  return `${free === 0 ? `${shared} of ${gpus}` : `${free} of ${gpus} free, ${shared}`} open for sharing`;
+/** How much of a host's GPUs a new cell could use; '' if the host takes no cells. */
+export function freeGpusText({ state, gpus }: Pick<HostRow, 'state' | 'gpus'>): string {
+  if ((state !== 'up' && state !== 'reserved') || gpus.length === 0) return '';
+  const { total, free } = memoryTotals({ gpus, parked: [], waiting: [] });
+  const open = gpus.filter(
+    ({ isExcluded, holders }) => !isExcluded && !holders.some(({ leasedShare }) => leasedShare),
+  );
+  if (total === 0) return `${open.length} of ${gpus.length} free`;
+  const holders = open.flatMap((gpu) => gpu.holders);
+  const idleMb = sumMb(holders.filter((each) => each.state === 'idle' && !each.isStuck));
+  const more = idleMb === 0 ? '' : `, and idle notebooks can give up ${gbText(idleMb)}`;
+  return `${gbText(free)} free${more}`;
 }
 
 /** The rows of "My usage", each a label and a value. */

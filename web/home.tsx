@@ -1,12 +1,13 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
-import type { HostStatus, SystemStatus, UserUsage } from '../live/api/admin-types.ts';
+import type { SystemStatus, UserUsage } from '../live/api/admin-types.ts';
+import type { NamedUsage } from '../live/api/gpu-usage.ts';
 import { ClosedNotebooks } from './closed.tsx';
-import { GpuMemory } from './gpu-memory.tsx';
+import { GpuBars } from './gpu-bars.tsx';
 import { freeGpusText, usageRows } from './home-text.ts';
 import { Jobs } from './jobs.tsx';
 import { usePolled } from './polled.ts';
-import type { NotebookRow } from './rows.ts';
+import type { HostRow, NotebookRow } from './rows.ts';
 import { State } from './state.tsx';
 
 const opened = signal('');
@@ -19,9 +20,16 @@ export function labUrl(path = ''): string {
   return new URL(`lab${tree}`, location.href).href;
 }
 
-/** What an ordinary user sees first: their own work, and the free GPUs. */
-export function Home({ status, notebooks }: { status: SystemStatus; notebooks: NotebookRow[] }) {
-  const [usage] = usePolled<UserUsage[]>('nbos/users')[0] ?? [];
+interface HomeProps {
+  status: SystemStatus;
+  hosts: readonly HostRow[];
+  usage: NamedUsage;
+  notebooks: readonly NotebookRow[];
+}
+
+/** What an ordinary user sees first: their own work, and the GPUs. */
+export function Home({ status, hosts, usage, notebooks }: HomeProps) {
+  const [ownUsage] = usePolled<UserUsage[]>('nbos/users')[0] ?? [];
   const own = notebooks.filter(({ kernel }) => kernel !== undefined && !kernel.job);
   return (
     <main class="home">
@@ -40,19 +48,17 @@ export function Home({ status, notebooks }: { status: SystemStatus; notebooks: N
             </article>
           ))}
         </Card>
+        <Card title="GPUs">
+          <GpuBars hosts={hosts} usage={usage} summaryOf={freeGpusText} />
+        </Card>
         <Card title="My jobs">
           <Jobs base="" user={status.user!.id} opened={opened} isShown={() => true} />
         </Card>
       </div>
       <div class="column">
-        <Card title="Free GPUs">
-          {status.hosts.map((host) => (
-            <FreeGpus key={host.id} {...host} />
-          ))}
-        </Card>
         <Card title="My usage">
-          {usage &&
-            usageRows(usage).map(([label, value]) => (
+          {ownUsage &&
+            usageRows(ownUsage).map(([label, value]) => (
               <article key={label}>
                 {label}: <b>{value}</b>
               </article>
@@ -70,17 +76,5 @@ function Card({ title, children }: { title: string; children: ComponentChildren 
       <h2>{title}</h2>
       {children}
     </section>
-  );
-}
-
-function FreeGpus(host: HostStatus) {
-  const { id, excludedGpus = [], gpuModels = [], gpuMemory, gpuUse } = host;
-  return (
-    <article>
-      {id}: <b>{freeGpusText(host)}</b>
-      {excludedGpus.length > 0 && `, ${excludedGpus.length} out of use`}
-      <small>{gpuModels.join('; ')}</small>
-      <GpuMemory gpus={gpuMemory} use={gpuUse} />
-    </article>
   );
 }

@@ -7,7 +7,6 @@ import { SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Actions, Outcome } from './actions.tsx';
 import { ask } from './ask.ts';
 import { Cell } from './cell.tsx';
-import { colourOf } from './colours.ts';
 import { view } from './model/model.ts';
 import type { CellView } from './model/view.ts';
 import type { NotebookRow } from './rows.ts';
@@ -47,9 +46,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
       onKeyDown={({ key }) => key === 'Escape' && choose(id)}
     >
       <div class="title">
-        <h2 id="notebook">
-          <i class={`dot ${colourOf(id)}`} /> {name}
-        </h2>
+        <h2 id="notebook">{name}</h2>
         <button type="button" class="plain close" aria-label="Close" onClick={() => choose(id)}>
           ×
         </button>

@@ -2,7 +2,7 @@ import { signal } from '@preact/signals';
 import { jobIdOf } from '../live/api/job-name.ts';
 import { needsAttention, SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Outcome } from './actions.tsx';
-import { colourOf } from './colours.ts';
+import { sizeText } from './gpu-bars.tsx';
 import { chosen } from './model/model.ts';
 import { COLUMNS, type Column, inOrder, sortBy, sorted } from './order.ts';
 import type { NotebookRow } from './rows.ts';
@@ -85,14 +85,14 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
   );
 }
 
-function Row({ id, name, user, state, why, host, gpus, idleMs, kernel }: NotebookRow) {
+function Row(row: NotebookRow) {
+  const { id, name, user, state, why, host, gpus, gpuMb, gpuNote, idleMs, kernel } = row;
   const saving = state === 'asleep' ? undefined : kernel?.saving;
   const isChosen = chosen.value === id;
   return (
     <tr class={isChosen ? 'marked' : ''}>
       <td class="in-name">
         <button type="button" class="plain" aria-pressed={isChosen} onClick={() => choose(id)}>
-          <i class={`dot ${colourOf(id)}`} />
           {name}
         </button>
         {saving !== undefined && needsAttention(saving) && (
@@ -108,6 +108,10 @@ function Row({ id, name, user, state, why, host, gpus, idleMs, kernel }: Noteboo
         {why !== '' && <small>{why}</small>}
       </td>
       <td class="in-host">{host}</td>
+      <td class="in-gpuMb">
+        {gpuMb > 0 && sizeText(gpuMb)}
+        {gpuNote !== '' && <small>{gpuNote}</small>}
+      </td>
       <td class="in-gpus">{gpus || ''}</td>
       <td class="in-bytes">{savedSizeText(kernel)}</td>
       <td class="in-idleMs">{idleMs < 60_000 ? '' : timeText(idleMs - (idleMs % 60_000))}</td>

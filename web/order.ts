@@ -19,6 +19,7 @@ export const COLUMNS = {
   user: { title: 'Owner', of: ({ user }) => user, isSteady: true },
   state: { title: 'State', of: ({ state }) => STATES.indexOf(state) },
   host: { title: 'Host', of: ({ host }) => host },
+  gpuMb: { title: 'GPU memory', of: ({ gpuMb }) => gpuMb, isLargeFirst: true },
   gpus: { title: 'GPUs requested', of: ({ gpus }) => gpus, isLargeFirst: true },
   bytes: { title: 'Saved size', of: ({ bytes }) => bytes, isLargeFirst: true },
   idleMs: { title: 'Idle time', of: ({ idleMs }) => idleMs, isLargeFirst: true },

@@ -9,7 +9,7 @@ import { Home, labUrl } from './home.tsx';
 import { chosen, isOver, journalTrouble, moment, run, startModel, view } from './model/model.ts';
 import { Notebook } from './notebook.tsx';
 import { Notebooks } from './notebooks.tsx';
-import { hostRows, notebookRows } from './rows.ts';
+import { hostRows, notebookRows, usageOf } from './rows.ts';
 import { Time, TimeBar } from './time.tsx';
 import { Workloads } from './workloads/workloads.tsx';
 
@@ -25,6 +25,7 @@ export function Page() {
   const wrong = trouble.value || journalTrouble.value;
   const isPast = isOver.value || now?.isPast === true;
   const hosts = hostRows(now, told);
+  const usage = usageOf(now, told);
   const simulated = told?.hosts.filter(({ hasSimulatedGpus }) => hasSimulatedGpus) ?? [];
   const notebooks = notebookRows(now, told);
   // Count hibernated notebooks from the rows when showing the past. The gateway's own count covers
@@ -58,7 +59,7 @@ export function Page() {
             <b>{now.policy}</b>
           </span>
         )}
-        {!isHome && <span class="help">GPU usage and waiting cells</span>}
+        {!isHome && <span class="help">who is on the GPUs, and who waits</span>}
         <span class="help who">
           {told?.user !== undefined &&
             `${told.user.id}${told.user.admin ? ' (sees all notebooks)' : ''}`}{' '}
@@ -88,12 +89,13 @@ export function Page() {
       {now === undefined && told === undefined ? (
         <p class="help">Loading …</p>
       ) : isHome ? (
-        <Home status={told} notebooks={notebooks} />
+        <Home status={told} hosts={hosts} usage={usage} notebooks={notebooks} />
       ) : (
         <main>
           <Health
             hosts={hosts}
             notebooks={notebooks}
+            usage={usage}
             totals={now?.totals}
             fullDisks={status.value?.fullDisks ?? []}
             problems={status.value?.problems ?? []}
@@ -103,11 +105,11 @@ export function Page() {
             isStale={wrong !== ''}
           />
           <div class="column">
-            {!now?.unrecorded.includes('hosts') && <Cluster hosts={hosts} notebooks={notebooks} />}
+            {!now?.unrecorded.includes('hosts') && <Cluster hosts={hosts} usage={usage} />}
+            <Time hasWhatIf={told?.user?.admin !== false} />
             {!now?.unrecorded.includes('notebooks') && (
               <Notebooks rows={notebooks} isPast={isPast} />
             )}
-            <Time />
           </div>
           <div class="column">
             {open !== undefined && <Notebook key={open.id} row={open} cells={now?.cells ?? []} />}

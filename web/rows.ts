@@ -1,7 +1,9 @@
+import { sumMb } from '../core/gpus/usage.ts';
 import { gpusText } from '../core/text.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../live/api/admin-types.ts';
+import { type NamedGpu, type NamedUsage, NO_USAGE } from '../live/api/gpu-usage.ts';
 import { heldReasons } from '../live/log/pins.ts';
-import type { GpuView, HostView, NotebookView, View } from './model/view.ts';
+import type { HostView, NotebookView, View } from './model/view.ts';
 import { nameOf } from './words.ts';
 
 /** A host as the page shows it, merged from the scheduler's state and the gateway's status. */
@@ -10,9 +12,8 @@ export interface HostRow {
   readonly state: HostRowState;
   /** the gateway's explanation of the host's state, shown as a tooltip; '' if there is none */
   readonly note: string;
-  readonly gpus: readonly GpuView[];
+  readonly gpus: readonly NamedGpu[];
   readonly gpuModels?: HostStatus['gpuModels'];
-  readonly gpuMemory?: HostStatus['gpuMemory'];
   /** ids of the notebooks that have a replica on this host */
   readonly replicas: readonly string[];
 }
@@ -43,6 +44,9 @@ export interface NotebookRow {
   readonly host: string;
   readonly hosts: readonly string[];
   readonly gpus: number;
+  readonly gpuMb: number;
+  /** where `gpuMb` is, if not on GPUs */
+  readonly gpuNote: '' | 'parked in RAM' | 'needed';
   readonly bytes: number;
   readonly idleMs: number;
   /** descriptions of the kernel's values that cannot be saved, and so cannot move or hibernate */
@@ -53,6 +57,11 @@ export interface NotebookRow {
 
 /** Natural sort order for host ids, in which `h2` comes before `h10`. */
 const NATURAL = new Intl.Collator('en', { numeric: true });
+
+/** Who is on the GPUs. For the present the gateway answers, because it also knows outside programs. */
+export function usageOf(view: View | undefined, status: SystemStatus | undefined): NamedUsage {
+  return (view?.isPast ? undefined : status?.gpuUsage) ?? view?.gpuUsage ?? NO_USAGE;
+}
 
 /**
  * Builds the page's host list from the scheduler's view and, for the present, the gateway's status.
@@ -70,26 +79,32 @@ export function hostRows(view: View | undefined, status: SystemStatus | undefine
   const others = [...allocated.values()]
     .map(scheduledHost)
     .filter(({ state }) => state !== 'coming' || missing-- <= 0);
-  return [...rows, ...others].sort((a, b) => NATURAL.compare(a.id, b.id));
+  const { gpus } = usageOf(view, status);
+  return [...rows, ...others]
+    .map((row) => {
+      const own = gpus.filter(({ host }) => host === row.id);
+      // Show only a host's real GPUs: the scheduler pads small hosts to `gpusPerHost` with dummies.
+      return own.length === 0 ? row : { ...row, gpus: own.slice(0, row.gpus.length || undefined) };
+    })
+    .sort((a, b) => NATURAL.compare(a.id, b.id));
 }
 
 function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRow {
   const { id, note, gpuModels, gpuMemory } = host;
-  // Show only the host's real GPUs: the scheduler pads small hosts to `gpusPerHost` with dummies.
-  const gpus =
-    seen?.gpus.slice(0, host.gpus || undefined) ?? Array.from({ length: host.gpus }, () => FREE);
+  // A host that the scheduler does not use has GPUs, but nobody is on them.
+  const gpus = Array.from({ length: host.gpus }, (_, gpu): NamedGpu => {
+    const totalMb = gpuMemory?.[gpu]?.totalMb ?? 0;
+    return { host: id, gpu, totalMb, isExcluded: false, holders: [] };
+  });
   return {
     id,
     note,
     gpus,
     ...(gpuModels && { gpuModels }),
-    ...(gpuMemory && { gpuMemory }),
     replicas: seen?.replicas ?? [],
     state: stateOf(host, seen, isLoading),
   };
 }
-
-const FREE: GpuView = { state: 'free', notebook: '' };
 
 function stateOf(host: HostStatus, seen: HostView | undefined, isLoading: boolean): HostRowState {
   if (host.isRetired) return 'unused';
@@ -112,8 +127,8 @@ function scheduledState({ state, isSuspect }: HostView): HostRowState {
 }
 
 function scheduledHost(host: HostView): HostRow {
-  const { id, gpus, replicas } = host;
-  return { id, note: '', gpus, replicas, state: scheduledState(host) };
+  const { id, replicas } = host;
+  return { id, note: '', gpus: [], replicas, state: scheduledState(host) };
 }
 
 /**
@@ -126,7 +141,7 @@ export function notebookRows(
 ): NotebookRow[] {
   const kernels = new Map(view?.isPast ? [] : status?.kernels.map((each) => [each.id, each]));
   const known = view?.notebooks.filter(({ isKnown }) => isKnown) ?? [];
-  const rows = known.map((allocated): NotebookRow => {
+  const rows = known.map((allocated): BareRow => {
     const kernel = kernels.get(allocated.id);
     // Show a cell as waiting while its process still loads the variables, although the scheduler
     // already counts the cell as running.
@@ -154,7 +169,28 @@ export function notebookRows(
   // The scheduler also has the closed notebooks whose variables are retained.
   const isNow = status !== undefined && !view?.isPast;
   const open = rows.filter(({ state, kernel }) => !isNow || state !== 'asleep' || kernel);
-  return [...open, ...[...kernels.values()].map(liveNotebook)];
+  return withMemory([...open, ...[...kernels.values()].map(liveNotebook)], usageOf(view, status));
+}
+
+type BareRow = Omit<NotebookRow, 'gpuMb' | 'gpuNote'>;
+
+function withMemory(
+  rows: readonly BareRow[],
+  { gpus, parked, waiting }: NamedUsage,
+): NotebookRow[] {
+  const resident = new Map<string | undefined, number>();
+  for (const { kernel, memoryMb } of gpus.flatMap(({ holders }) => holders))
+    resident.set(kernel, (resident.get(kernel) ?? 0) + memoryMb);
+  return rows.map((row) => {
+    const ownMb = (all: NamedUsage['waiting']) =>
+      sumMb(all.filter(({ kernel }) => kernel === row.id));
+    const residentMb = resident.get(row.id) ?? 0;
+    if (residentMb === 0 && ownMb(parked) > 0)
+      return { ...row, gpuMb: ownMb(parked), gpuNote: 'parked in RAM' };
+    if (residentMb === 0 && ownMb(waiting) > 0)
+      return { ...row, gpuMb: ownMb(waiting), gpuNote: 'needed' };
+    return { ...row, gpuMb: residentMb, gpuNote: '' };
+  });
 }
 
 /** The replicas' hosts, sorted. Replicas that still wait for a host are skipped. */
@@ -186,7 +222,7 @@ function ofKernel(kernel: KernelStatus | undefined) {
 }
 
 /** A row for a kernel that the gateway lists but the scheduler's state does not. */
-function liveNotebook(kernel: KernelStatus): NotebookRow {
+function liveNotebook(kernel: KernelStatus): BareRow {
   const { id, user, state, replicas, executor, gpus = 0 } = kernel;
   const [first] = kernel.queue;
   const busy = first?.state === 'waiting' || first?.isLoading ? 'waiting' : 'running';
@@ -212,9 +248,9 @@ function whyItWaits(
 ): string {
   if (state !== 'waiting' || cell === undefined) return '';
   const place = waiting.findIndex(({ notebook }) => notebook === id);
-  if (cell.isSuspended) return `until it gets its ${gpusText(cell.gpus)} back`;
+  if (cell.isSuspended) return 'until its next turn';
   if (place !== -1 && cell.gpus > 0)
-    return `for ${gpusText(cell.gpus)}, position ${place + 1} in the queue`;
+    return `for ${cell.gpus > 1 ? gpusText(cell.gpus) : 'room on a GPU'}, position ${place + 1} in the queue`;
   return kernel?.queue[0]?.why ?? '';
 }
 
@@ -246,7 +282,7 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
     });
   for (const { id, state, gpus, note } of hosts)
     if (state === 'failing') faults.push({ what: `Kernels do not start on ${id}:`, advice: note });
-    else if (state !== 'lost' && note !== '' && gpus.some((gpu) => gpu.state === 'excluded'))
+    else if (state !== 'lost' && note !== '' && gpus.some((gpu) => gpu.isExcluded))
       faults.push({ what: `Not all GPUs of ${id} can be used:`, advice: `${note}.` });
   for (const { name, kernel } of notebooks)
     if (kernel?.waitsForHost)

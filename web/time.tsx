@@ -1,7 +1,7 @@
 import { useSignalEffect } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import UPlot from 'uplot';
-import type { Chart } from './model/chart.ts';
+import { type Chart, MEMORY_LAYERS, type MemoryLayer } from './model/chart.ts';
 import { answer, chart, isOver, moment, run, span, view } from './model/model.ts';
 import { WhatIfForm } from './what-if.tsx';
 
@@ -55,11 +55,13 @@ function go(to: number | undefined): void {
 }
 
 /** The usage chart. Clicking it shows the page at that past moment. */
-export function Time() {
+export function Time({ hasWhatIf }: { hasWhatIf: boolean }) {
   const now = chart.value;
+  // The answer to a what-if counts whole GPUs.
+  const showsMemory = now?.memory !== undefined && answer.value === undefined;
   return (
     <section class="wide time">
-      <h2>Usage over time</h2>
+      <h2>{showsMemory ? 'GPU memory over time' : 'Usage over time'}</h2>
       <p class="help">
         Click the chart or move the slider at the top to see the dashboard at an earlier time.
       </p>
@@ -80,9 +82,13 @@ export function Time() {
         ))}
         {now?.isLoading && <span class="help">loading history …</span>}
       </fieldset>
-      <Lines />
-      {now !== undefined && <Hours {...now} />}
-      <WhatIfForm />
+      {showsMemory ? (
+        <Lines key="memory" lines={MEMORY_LINES} unit="GB" />
+      ) : (
+        <Lines key="gpus" lines={GPU_LINES} unit="GPUs" />
+      )}
+      {now !== undefined && !showsMemory && <Hours {...now} />}
+      {hasWhatIf && <WhatIfForm />}
     </section>
   );
 }
@@ -145,9 +151,57 @@ interface Line {
   readonly dash?: number[];
   readonly scale?: string;
   readonly values: (chart: Chart) => readonly (number | null)[] | undefined;
+  /** set for a layer of a stack, whose `values` include those below it: its own value, for the legend */
+  readonly ownValue?: (chart: Chart, index: number) => number;
 }
 
-const LINES: readonly Line[] = [
+const DELAY: Line = {
+  label: 'mean delay (s)',
+  colour: '--line-delay',
+  scale: 's',
+  values: ({ delay }) => delay,
+};
+
+const LAYER_LABELS: Readonly<Record<MemoryLayer, string>> = {
+  running: 'running',
+  waiting: 'held by waiting cells',
+  idle: 'idle',
+  outside: 'outside',
+  parked: 'parked in RAM',
+  queued: 'waited for',
+};
+
+function inGb(mb: number): number {
+  return mb / (view.peek()?.mbPerGb ?? 1024);
+}
+
+function layerOf(layer: MemoryLayer, at: number): Line {
+  const stack = MEMORY_LAYERS.slice(0, at + 1);
+  return {
+    label: LAYER_LABELS[layer],
+    colour: `--memory-${layer}`,
+    values: ({ memory }) =>
+      memory?.[layer].some((mb) => mb > 0)
+        ? memory.total.map((_, index) =>
+            inGb(stack.reduce((sum, each) => sum + memory[each][index]!, 0)),
+          )
+        : undefined,
+    ownValue: ({ memory }, index) => inGb(memory?.[layer][index] ?? 0),
+  };
+}
+
+/** The top layer comes first, because each layer is painted over the one above it. */
+const MEMORY_LINES: readonly Line[] = [
+  ...MEMORY_LAYERS.map(layerOf).reverse(),
+  {
+    label: 'all GPUs',
+    colour: '--line-there',
+    dash: [6, 4],
+    values: ({ memory }) => memory?.total.map(inGb),
+  },
+];
+
+const GPU_LINES: readonly Line[] = [
   { label: 'total GPUs', colour: '--line-there', values: ({ provisioned }) => provisioned },
   { label: 'GPUs in use', colour: '--line-held', values: ({ bound }) => bound },
   {
@@ -156,7 +210,7 @@ const LINES: readonly Line[] = [
     dash: [2, 4],
     values: ({ oracle }) => oracle,
   },
-  { label: 'mean delay (s)', colour: '--line-delay', scale: 's', values: ({ delay }) => delay },
+  DELAY,
   {
     label: 'what if: total GPUs',
     colour: '--line-there',
@@ -182,7 +236,12 @@ function tried(times: readonly number[], line: 'provisioned' | 'bound') {
   return times.map((at) => values[Math.round((at - own[0]!) / stepS)] ?? null);
 }
 
-function Lines() {
+interface LinesProps {
+  lines: readonly Line[];
+  unit: 'GB' | 'GPUs';
+}
+
+function Lines({ lines, unit }: LinesProps) {
   const place = useRef<HTMLDivElement>(null);
   const plot = useRef<UPlot>(undefined);
   useSignalEffect(() => {
@@ -192,17 +251,18 @@ function Lines() {
     const at = moment.value;
     if (now === undefined || place.current === null) return;
     const width = place.current.clientWidth;
-    plot.current ??= newPlot(place.current, width);
+    plot.current ??= newPlot(place.current, width, { lines, unit });
     const none = now.times.map(() => null);
-    const lines = LINES.map(({ values }) => [...(values(now) ?? none)]);
-    plot.current.setData([[...now.times], ...lines]);
-    LINES.forEach(({ values }, index) => {
+    const data = lines.map(({ values }) => [...(values(now) ?? none)]);
+    plot.current.setData([[...now.times], ...data]);
+    lines.forEach(({ values }, index) => {
       const show = values(now) !== undefined;
       if (plot.current!.series[index + 1]!.show !== show)
         plot.current!.setSeries(index + 1, { show });
     });
-    // Without a pointer in the chart, the legend has the latest values.
-    if ((plot.current.cursor.left ?? -1) < 0) plot.current.setLegend({ idx: now.times.length - 1 });
+    // Without a pointer in the chart, the legend has the values of the moment that is shown.
+    const idx = at === undefined ? now.times.length - 1 : plot.current.valToIdx(at / 1000);
+    if ((plot.current.cursor.left ?? -1) < 0) plot.current.setLegend({ idx });
     place.current.dataset['moment'] = String(at ?? '');
   });
   useEffect(() => {
@@ -210,12 +270,16 @@ function Lines() {
       plot.current?.setSize({ width: entry!.contentRect.width, height: HEIGHT }),
     );
     fit.observe(place.current!);
-    return () => fit.disconnect();
+    return () => {
+      fit.disconnect();
+      plot.current?.destroy();
+    };
   }, []);
-  return <div ref={place} class="lines" role="img" aria-label="GPUs and delay over time" />;
+  const label = unit === 'GB' ? 'GPU memory over time' : 'GPUs and delay over time';
+  return <div ref={place} class="lines" role="img" aria-label={label} />;
 }
 
-function newPlot(place: HTMLElement, width: number): UPlot {
+function newPlot(place: HTMLElement, width: number, { lines, unit }: LinesProps): UPlot {
   const colour = (name: string) => (): string => colourOf(place, name);
   const axis = { stroke: colour('--quiet'), grid: { stroke: colour('--line'), width: 1 } };
   return new UPlot(
@@ -231,20 +295,29 @@ function newPlot(place: HTMLElement, width: number): UPlot {
           values: (_, times) =>
             times.map((at) => shortMoment(at * 1000, 1000 * (times[1]! - times[0]!))),
         },
-        { ...axis, label: 'GPUs' },
-        { ...axis, label: 'delay (s)', side: 1, scale: 's', grid: { show: false } },
+        { ...axis, label: unit },
+        {
+          ...axis,
+          label: 'delay (s)',
+          show: lines.includes(DELAY),
+          side: 1,
+          scale: 's',
+          grid: { show: false },
+        },
       ],
       series: [
         { value: (_, at) => (at === null ? '' : momentText(at * 1000)) },
-        ...LINES.map(
-          ({ label, colour: name, dash, scale = 'y' }): UPlot.Series => ({
+        ...lines.map(
+          ({ label, colour: name, dash, scale = 'y', ownValue }): UPlot.Series => ({
             label,
             scale,
-            width: 2,
+            width: ownValue ? 0 : 2,
+            ...(ownValue && { fill: colour(name) }),
             stroke: colour(name),
             spanGaps: true,
             ...(dash === undefined ? {} : { dash }),
-            value: (_, value) => (value === null ? '' : value.toFixed(1)),
+            value: (_, value, __, index) =>
+              value === null ? '' : (ownValue?.(chart.peek()!, index!) ?? value).toFixed(1),
           }),
         ),
       ],

@@ -99,6 +99,19 @@ export function memoryByState({
   return mb;
 }
 
+/** A cluster's GPU memory in MB. `parked` and `queued` memory is on no GPU. */
+export type MemoryTotals = Record<MemoryState | 'parked' | 'queued' | 'total', number>;
+
+export function memoryTotals(usage: ClusterUsage<Holding, unknown>): MemoryTotals {
+  const totals = { running: 0, idle: 0, waiting: 0, outside: 0, reserved: 0, free: 0, total: 0 };
+  for (const gpu of usage.gpus) {
+    const mb = memoryByState(gpu);
+    for (const state of MEMORY_STATES) totals[state] += mb[state];
+    totals.total += gpu.isExcluded ? usedMb(gpu) : gpu.totalMb;
+  }
+  return { ...totals, parked: sumMb(usage.parked), queued: sumMb(usage.waiting) };
+}
+
 /** The memory that is in use on a GPU, as `nvidia-smi` would show it. */
 export function usedMb({ holders }: GpuUsage<Holding, unknown>): number {
   return sumMb(holders);

@@ -49,18 +49,9 @@ export interface GpuReport {
   readonly whyNoRoom?: string | undefined;
 }
 
-/** The parts of a bar of GPU memory, in order. */
-export function memoryParts({ totalMb, runningMb, idleMb, outsideMb }: GpuMemoryUse) {
-  return [
-    { name: 'running', mb: runningMb },
-    { name: 'idle', mb: idleMb },
-    { name: 'outside', mb: outsideMb },
-    { name: 'free', mb: Math.max(0, totalMb - runningMb - idleMb - outsideMb) },
-  ] as const;
-}
-
-export function gbText(mb: number): string {
-  return `${(mb / 1024).toFixed(1)} GB`;
+/** Drivers count 1,024 MB to a GB. */
+export function gbText(mb: number, mbPerGb = 1024): string {
+  return `${(mb / mbPerGb).toFixed(1)} GB`;
 }
 
 /**

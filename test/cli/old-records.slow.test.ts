@@ -96,7 +96,9 @@ async function showsAsRecorded(run: string, isLive: boolean, trace?: string): Pr
   const notebook = view.notebooks.find(({ path }) => path.match(`\\b${session}\\b`))!;
   assert.is(notebook.state, 'running');
   assert.is(notebook.cell!.cell, cell);
-  const held = view.hosts[host]!.gpus.map((gpu) => gpu.notebook);
+  const held = view.gpuUsage.gpus
+    .filter((gpu) => gpu.host === view.hosts[host]!.id)
+    .map((gpu) => gpu.holders[0]?.kernel);
   assert.equal(held, [notebook.id, notebook.id]);
   return view.note;
 }

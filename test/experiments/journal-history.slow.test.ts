@@ -96,8 +96,13 @@ test("a live page shows an earlier gateway's part from its record, if it must", 
       { name: 'before', fromMs: start.epochMs, lines: [earlier, ...lines] },
       { name: 'now', fromMs: epochMs, lines: [{ ...start, epochMs }] },
     ]);
-    const { note, totals, hosts } = await at(start.epochMs + 6 * 3_600_000);
-    const held = hosts.map(({ gpus }) => gpus.filter(({ state }) => state === 'cell').length);
+    const { note, totals, hosts, gpuUsage } = await at(start.epochMs + 6 * 3_600_000);
+    const held = hosts.map(
+      ({ id }) =>
+        gpuUsage.gpus.filter(
+          ({ host, holders }) => host === id && holders.some(({ state }) => state === 'running'),
+        ).length,
+    );
     return { note, totals, held };
   };
   const repeated = await shown(start);

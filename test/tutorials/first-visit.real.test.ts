@@ -61,7 +61,7 @@ async function follow(server: Server, browser: Browser): Promise<void> {
   await page.goto(link);
   await page.getByText('works only once').waitFor();
   await logIn(page, URL, lastLine(await server.run('nbos token add ann')));
-  for (const text of ['Running', '1 of 2 free', 'Pretend A100, 8 GB', 'GPU time'])
+  for (const text of ['Running', 'GB free', 'Pretend A100, 8 GB', 'GPU time'])
     await page.getByText(text).waitFor();
   await picture(page, 'first-visit-home.png', 380);
   await page.getByRole('link', { name: 'train.ipynb' }).click();

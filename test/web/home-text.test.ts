@@ -1,6 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import type { HostStatus, UserUsage } from '../../live/api/admin-types.ts';
+import type { UserUsage } from '../../live/api/admin-types.ts';
+import type { NamedHolder } from '../../live/api/gpu-usage.ts';
 import { perQuota } from '../../live/api/quotas.ts';
 import { freeGpusText, usageRows } from '../../web/home-text.ts';
 
@@ -22,12 +23,18 @@ test('usage omits distant limits and tiny sizes, and has ordinary units', () => 
   );
 });
 
-test('a GPU that cells share does not read as taken', () => {
-  const text = (gpusCommitted: number, ...gpuUse: string[]) =>
-    freeGpusText({ state: 'up', gpus: 2, gpusCommitted, gpuUse } as HostStatus);
-  assert.is(text(2, 'shared', 'shared'), '2 of 2 open for sharing');
-  assert.is(text(1, 'shared', 'free'), '1 of 2 free, 1 open for sharing');
-  assert.is(text(2, 'taken', 'taken'), '0 of 2 free');
+test('a GPU is as free as its memory', () => {
+  const text = (totalMb: number, ...holders: NamedHolder[]) =>
+    freeGpusText({
+      state: 'up',
+      gpus: [{ host: 'h1', gpu: 0, totalMb, isExcluded: false, holders }],
+    });
+  const idle = { state: 'idle', memoryMb: 3_072 } as const;
+  const whole = { state: 'running', memoryMb: 0, leasedShare: 1 } as const;
+  assert.is(text(4_096, idle), '1.0 GB free, and idle notebooks can give up 3.0 GB');
+  assert.is(text(4_096, { ...idle, isStuck: true }), '1.0 GB free');
+  assert.is(text(4_096, whole), '0.0 GB free');
+  assert.equal([text(0), text(0, whole)], ['1 of 1 free', '0 of 1 free']);
 });
 
 test.run();

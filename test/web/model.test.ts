@@ -57,16 +57,15 @@ test('the state of a journal says who holds which GPU at any moment', async () =
   let ran = 0;
   for (const minutes of [80, 20, 21, 45]) {
     follower.asked({ moment: EPOCH_MS + minutes * 60_000 });
-    const { hosts, notebooks, totals, isPast, at } = await tick();
+    const { gpuUsage, notebooks, totals, isPast, at } = await tick();
     assert.ok(isPast);
     assert.is(at, EPOCH_MS + minutes * 60_000);
-    const held = hosts.flatMap(({ gpus }) => gpus.filter(({ state }) => state === 'cell'));
+    const held = gpuUsage.gpus.flatMap(({ holders }) =>
+      holders.filter(({ state }) => state === 'running'),
+    );
     assert.is(held.length, totals.boundGpus);
     const running = notebooks.filter(({ state }) => state === 'running');
-    assert.equal(
-      new Set(held.map(({ notebook }) => notebook)),
-      new Set(running.map(({ id }) => id)),
-    );
+    assert.equal(new Set(held.map(({ kernel }) => kernel)), new Set(running.map(({ id }) => id)));
     ran += held.length;
     const open = EVENTS.filter((event) => event.at <= minutes * 60_000);
     const count = (kind: string): number => open.filter((event) => event.kind === kind).length;

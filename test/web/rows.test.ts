@@ -1,7 +1,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { HostStatus, KernelStatus, SystemStatus } from '../../live/api/admin-types.ts';
-import { lettersOf } from '../../web/colours.ts';
+import { NO_USAGE } from '../../live/api/gpu-usage.ts';
 import { linesOf } from '../../web/happenings.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from '../../web/model/view.ts';
 import { inOrder, sortBy } from '../../web/order.ts';
@@ -15,11 +15,9 @@ import {
 import { delayOf, savedSizeText, wayText } from '../../web/words.ts';
 import { kernelStatus } from '../live/commands/fake-gateway.ts';
 
-const FREE = { state: 'free', notebook: '' } as const;
-
 function allocated(id: string, more: Partial<HostView> = {}): HostView {
   const usual = { state: 'up' as const, isSuspect: false, gpuType: '', replicas: [] };
-  return { id, ...usual, gpus: [FREE, FREE], ...more };
+  return { id, ...usual, ...more };
 }
 
 function told(id: string, more: Partial<HostStatus> = {}): HostStatus {
@@ -70,7 +68,15 @@ function opened(id: string, more: Partial<NotebookView> = {}): NotebookView {
 function view(more: Partial<View>): View {
   const counts = { notebooks: 0, running: 0, waiting: 0 };
   const totals = { gpus: 0, boundGpus: 0, demandedGpus: 0, hosts: 0, ...counts };
-  const lists = { hosts: [], notebooks: [], waiting: [], cells: [], happenings: [] };
+  const lists = {
+    gpuUsage: NO_USAGE,
+    mbPerGb: 1024,
+    hosts: [],
+    notebooks: [],
+    waiting: [],
+    cells: [],
+    happenings: [],
+  };
   return { at: 0, isPast: false, note: '', unrecorded: [], policy: '', totals, ...lists, ...more };
 }
 
@@ -192,7 +198,7 @@ test('a system without a host in service is not in order', () => {
 });
 
 test('a GPU that is out of use is a fault, with its reason', () => {
-  const gpus = [{ state: 'excluded', notebook: '' } as const];
+  const gpus = [{ host: 'up', gpu: 0, totalMb: 0, isExcluded: true, holders: [] }];
   const [fault] = faultsOf([{ ...hostIn('up'), gpus, note: 'a process holds GPU 0' }], []);
   assert.is(fault?.advice, 'a process holds GPU 0.');
 });
@@ -268,11 +274,17 @@ test('activity names only notebooks that the user may see', () => {
   );
 });
 
-test('squares of notebooks with similar names have different letters', () => {
-  const names = ['s007', 's058.1', 's058.3', 'a/Untitled12.ipynb', 'train.ipynb', 'trial.ipynb'];
-  const letters = lettersOf(names.map((name) => ({ id: name, name })));
-  assert.equal([...letters.values()], ['07', '58', 's3', '12', 'tr', 'tl']);
-  assert.is(lettersOf([{ id: 'j', name: 'job d921fe1b (sleep)' }]).get('j'), 'd9');
+test('a notebook has its memory on all GPUs, or is parked', () => {
+  const holder = (kernel: string) => ({ kernel, state: 'idle', memoryMb: 500 }) as const;
+  const gpu = { host: 'h1', gpu: 0, totalMb: 8_000, isExcluded: false, holders: [holder('a')] };
+  const parked = [{ ...holder('b'), host: 'h1', gpu: 0 }];
+  const gpuUsage = { gpus: [gpu, { ...gpu, gpu: 1 }], parked, waiting: [] };
+  const notebooks = ['a', 'b', 'c'].map((id) => opened(id));
+  const rows = notebookRows(view({ notebooks, gpuUsage }), undefined);
+  assert.equal(
+    rows.map(({ gpuMb, gpuNote }) => `${gpuMb} ${gpuNote}`.trim()),
+    ['1000', '500 parked in RAM', '0'],
+  );
 });
 
 test('hosts raise no false alarm while the view of the scheduler is loading', () => {

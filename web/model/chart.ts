@@ -1,5 +1,9 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 
+/** The layers of the chart of GPU memory, from its bottom to its top. */
+export const MEMORY_LAYERS = ['running', 'waiting', 'idle', 'outside', 'parked', 'queued'] as const;
+export type MemoryLayer = (typeof MEMORY_LAYERS)[number];
+
 /** The series of the time chart, all sampled at `times`. */
 export interface Chart {
   /** end of each chart interval, in seconds since the epoch, ascending */
@@ -12,6 +16,8 @@ export interface Chart {
    * mean start delay in seconds of the cells completed in each interval; null if there were none
    */
   readonly delay: readonly (number | null)[];
+  /** mean GPU memory in MB; undefined unless cells share GPUs of known sizes */
+  readonly memory: Readonly<Record<MemoryLayer | 'total', readonly number[]>> | undefined;
   readonly totals: ChartTotals;
   /** true while older history is still being fetched, so that the chart is incomplete */
   readonly isLoading: boolean;

@@ -1,6 +1,6 @@
 import { delayOf, STEP } from '../../core/state/execution.ts';
 import type { CellRow } from './cell-rows.ts';
-import type { Chart } from './chart.ts';
+import { type Chart, MEMORY_LAYERS } from './chart.ts';
 import type { Sample } from './samples.ts';
 import type { Work } from './work.ts';
 
@@ -41,6 +41,7 @@ export function linesOf(
   const [provisioned, bound, held] = [grid.line(), grid.line(), grid.line()];
   const [reserved, oracle] = [grid.line(), grid.line()];
   const [delays, answered] = [grid.line(), grid.line()];
+  const memory = [...MEMORY_LAYERS, 'total' as const].map((name) => [name, grid.line()] as const);
   const waits = new ClusterDelays();
   /** by notebook: when its latest cell would have ended if no cell had waited for the cluster */
   const ends = new Map<string, number>();
@@ -62,6 +63,8 @@ export function linesOf(
       grid.spread(bound, start, end, to.boundGpuMs - from.boundGpuMs);
       grid.spread(held, start, end, to.allocatedGpuMs - from.allocatedGpuMs);
       grid.spread(reserved, start, end, to.demandedGpuMs - from.demandedGpuMs);
+      for (const [name, line] of memory)
+        grid.spread(line, start, end, (to.memory?.[name] ?? 0) * (end - start));
     }
     for (const cell of cells) {
       const { session, endedAt, status } = cell;
@@ -85,6 +88,8 @@ export function linesOf(
   const gpuHours = (line: Float64Array): number => sum(line) / 1000 / MS_PER_HOUR;
   const mean = (line: Float64Array): number[] =>
     Array.from(line, (each) => each / 1000 / grid.stepMs);
+  const hasMemory = inOrder.some(({ samples }) => samples.some((each) => each.memory?.total));
+  const meanMb = memory.map(([name, line]) => [name, Array.from(line, (mb) => mb / grid.stepMs)]);
   const provisionedGpuHours = gpuHours(provisioned);
   return {
     times: Array.from(provisioned, (_, index) => (fromMs + (index + 1) * grid.stepMs) / 1000),
@@ -92,6 +97,7 @@ export function linesOf(
     bound: mean(bound),
     oracle: mean(oracle),
     delay: Array.from(delays, (each, at) => (answered[at] === 0 ? null : each / answered[at]!)),
+    memory: hasMemory ? Object.fromEntries(meanMb) : undefined,
     totals: {
       provisionedGpuHours,
       heldGpuHours: gpuHours(held),

@@ -7,10 +7,11 @@ import {
   runSpan,
 } from '../../core/record/history.ts';
 import { STEP } from '../../core/state/execution.ts';
+import type { NamedGpu, NamedHolder } from '../../live/api/gpu-usage.ts';
 import { stepsIn } from './cell-rows.ts';
 import { rowOfRecord } from './recorded.ts';
 import { SHOWN_CELLS, SHOWN_HAPPENINGS, type Wanted } from './replay-view.ts';
-import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';
+import type { CellView, Happening, HostView, NotebookView, View } from './view.ts';
 
 /** Builds the view of one moment from a run's recorded outcomes, without running the scheduler. */
 export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): View {
@@ -46,12 +47,34 @@ export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): 
       running: running.length,
       waiting: waiting.length,
     },
-    hosts: hosts.map((host) => builder.host(host, running)),
+    hosts: hosts.map((host) => builder.host(host)),
+    gpuUsage: { gpus: up.flatMap((host) => gpusOf(host, notebooks)), parked: [], waiting: [] },
+    mbPerGb: 1000,
     notebooks,
     waiting: waiting.sort((a, b) => a.submittedAt - b.submittedAt),
     cells: builder.cellsOf(chosen),
     happenings: builder.happenings(),
   };
+}
+
+/** A record has no memory, so its running cells fill whole GPUs in order. */
+function gpusOf({ name: host, gpuMillis }: PastHost, notebooks: NotebookView[]): NamedGpu[] {
+  const holders = Array.from({ length: gpuMillis / 1000 }, (): NamedHolder[] => []);
+  let held = 0;
+  for (const { id, isKnown, user, path, cell } of notebooks) {
+    if (cell?.status !== 'running' || cell.host !== host) continue;
+    const holder: NamedHolder = {
+      ...(isKnown && { kernel: id, user, name: path }),
+      state: 'running',
+      memoryMb: 0,
+      forMs: cell.steps.find(({ step }) => step === 'run')?.ms ?? 0,
+      leasedShare: Math.min(1, cell.gpus),
+    };
+    for (const own of holders.slice(Math.floor(held), Math.ceil(held + cell.gpus)))
+      own.push(holder);
+    held += cell.gpus;
+  }
+  return holders.map((own, gpu) => ({ host, gpu, totalMb: 0, isExcluded: false, holders: own }));
 }
 
 class RecordViewBuilder {
@@ -80,23 +103,9 @@ class RecordViewBuilder {
     return host === -1 ? '' : (this.#hostNames.get(host) ?? `host ${host}`);
   }
 
-  /**
-   * Builds a host's view. Device numbers were not recorded, so running cells fill the GPUs in
-   * order.
-   */
-  host({ name, upAt, gpuMillis, gpuType }: PastHost, running: readonly CellView[]): HostView {
-    const gpus = Array.from(
-      { length: gpuMillis / 1000 },
-      (): GpuView => ({ state: 'free', notebook: '' }),
-    );
-    let held = 0;
-    for (const { host, notebook, gpus: count } of running) {
-      if (host !== name) continue;
-      gpus.fill({ state: 'cell', notebook }, Math.floor(held), Math.ceil(held + count));
-      held += count;
-    }
+  host({ name, upAt, gpuType }: PastHost): HostView {
     const state = isThere(upAt, -1, this.#at) ? 'up' : 'coming';
-    return { id: name, state, isSuspect: false, gpuType, gpus, replicas: [] };
+    return { id: name, state, isSuspect: false, gpuType, replicas: [] };
   }
 
   notebook({ session, id, isKnown, path, user, need, openedAt }: PastSession): NotebookView {

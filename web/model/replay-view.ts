@@ -1,10 +1,12 @@
-import { type Execution, partsOf } from '../../core/state/execution.ts';
+import { clusterUsage } from '../../core/gpus/usage.ts';
+import type { Execution } from '../../core/state/execution.ts';
 import { devicesIn } from '../../core/state/gpu.ts';
-import { type Host, installedGpuMillis } from '../../core/state/host.ts';
+import type { Host } from '../../core/state/host.ts';
 import { isUsable, type Session } from '../../core/state/session.ts';
+import { type NamedUsage, namedUsage } from '../../live/api/gpu-usage.ts';
 import { type CellRow, refusalsIn, rowOf, stepsIn } from './cell-rows.ts';
 import type { RawHappening, Replay } from './replay.ts';
-import type { CellView, GpuView, Happening, HostView, NotebookView, View } from './view.ts';
+import type { CellView, Happening, HostView, NotebookView, View } from './view.ts';
 
 export const SHOWN_HAPPENINGS = 300;
 export const SHOWN_CELLS = 100;
@@ -53,6 +55,8 @@ export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View
     hosts: state.hosts
       .filter((host) => host.state !== 'gone' && !(state.config.fixed && host.state === 'pending'))
       .map((host) => builder.host(host)),
+    gpuUsage: builder.usage(),
+    mbPerGb: replay.isSimulated ? 1000 : 1024,
     notebooks,
     waiting: queue.inOrder().map((execution) => builder.execution(execution)),
     cells: builder.cellsOf(chosen),
@@ -68,64 +72,27 @@ export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View
 class ReplayViewBuilder {
   readonly #replay: Replay;
   readonly #at: number;
-  /** state and holder of each GPU, keyed by host id and indexed by device number */
-  readonly #gpus = new Map<number, GpuView[]>();
 
   constructor(replay: Replay, at: number) {
     this.#replay = replay;
     this.#at = at;
-    const { sessions, executions, reserves } = this.#state;
-    for (const session of sessions) {
-      if (session === undefined || !reserves || session.state === 'closed') continue;
-      const running = executions.slots[session.active]?.state === 'running';
-      for (const replica of session.replicas)
-        if (replica.host !== -1)
-          this.#hold(replica.host, replica, session, running ? 'cell' : 'reserved');
-    }
-    if (reserves) return;
-    for (const { id, processes } of this.#state.hosts)
-      for (const { held, session } of processes)
-        if (held !== 0)
-          this.#hold(id, { devices: held, sharedDevice: -1 }, sessions[session]!, 'reserved');
-    const holders = executions.slots.filter(({ host, state }) => host !== -1 && state !== 'done');
-    for (const execution of holders.sort((a, b) => a.id - b.id))
-      for (const part of partsOf(execution))
-        this.#hold(part.host, part, sessions[execution.session]!, 'cell', part);
   }
 
   get #state() {
     return this.#replay.core.state;
   }
 
-  /**
-   * Marks a host's leased GPUs as held by a notebook. If the scheduler does not track device
-   * numbers (option `deviceIds` is off), marks the first free GPUs instead.
-   */
-  #hold(
-    host: number,
-    lease: { readonly devices: number; readonly sharedDevice: number },
-    session: Session,
-    state: 'cell' | 'reserved',
-    { need }: { readonly need: Execution['need'] } = session,
-  ): void {
-    const gpus = this.#gpusOf(this.#state.hosts[host]!);
-    const view = { state, notebook: this.notebookId(session.id) };
-    let left = this.#state.config.deviceIds ? 0 : Math.ceil(need.gpuMillis / 1000);
-    gpus.forEach((gpu, device) => {
-      const isLeased = (lease.devices & (1 << device)) !== 0 || lease.sharedDevice === device;
-      if (isLeased || (left > 0 && gpu.state === 'free' && left-- > 0)) gpus[device] = view;
+  usage(): NamedUsage {
+    const usage = namedUsage(clusterUsage(this.#state, this.#at), {
+      host: this.hostId,
+      session: (session) => {
+        const known = this.#replay.names.get(session);
+        return known && { kernel: known.kernel, user: known.user, name: known.path };
+      },
     });
-  }
-
-  #gpusOf(host: Host): GpuView[] {
-    const known = this.#gpus.get(host.id);
-    if (known !== undefined) return known;
-    const gpus = Array.from({ length: installedGpuMillis(host) / 1000 }, (_, device): GpuView => {
-      const isExcluded = (host.excludedDevices & (1 << device)) !== 0;
-      return { state: isExcluded ? 'excluded' : 'free', notebook: '' };
-    });
-    this.#gpus.set(host.id, gpus);
-    return gpus;
+    if (this.#state.sharesGpus) return usage;
+    // A journal of whole GPUs lacks the memory of running cells, so bars of memory would mislead.
+    return { ...usage, gpus: usage.gpus.map((gpu) => ({ ...gpu, totalMb: 0 })) };
   }
 
   moment(at: number): number {
@@ -147,7 +114,6 @@ class ReplayViewBuilder {
       state: STATES[host.state as keyof typeof STATES],
       isSuspect: host.isSuspect,
       gpuType: host.gpuType,
-      gpus: this.#gpusOf(host),
       replicas: sessions.filter((id) => id !== -1).map((id) => this.notebookId(id)),
     };
   }

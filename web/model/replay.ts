@@ -2,6 +2,7 @@ import { recordedConfig } from '../../core/config/config.ts';
 import type { Effect, Fact } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
+import { ParkingWatch } from '../../core/gpus/parking-watch.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import {
   JOURNAL_VERSION,
@@ -51,6 +52,7 @@ export class Replay {
   /** ms since the epoch at which the scheduler's time is 0 */
   readonly epochMs: number;
   readonly policy: Policy;
+  readonly isSimulated: boolean;
   readonly core: Core;
   readonly samples: Samples;
   readonly cells: CellRow[] = [];
@@ -60,6 +62,7 @@ export class Replay {
   /** number of old activity events that were dropped from `happenings` */
   forgotten = 0;
   events = 0;
+  readonly #parkings: ParkingWatch;
   readonly #closedAt = new Map<number, number>();
   readonly #refused = new Map<number, Refused>();
 
@@ -90,6 +93,9 @@ export class Replay {
         ? Core.create(config, policy, { facts: true })
         : Core.restore(snapshot, config, policy, { facts: true });
     this.samples = new Samples(this.core.state);
+    this.#parkings = new ParkingWatch(this.core.state);
+    // Every gateway that knows GPU memory records its decisions.
+    this.isSimulated = start.hasDecisions === undefined;
   }
 
   /** The moment of the last event, on the scheduler's clock. */
@@ -136,6 +142,7 @@ export class Replay {
       this.#notify({ ...none, kind: 'closed', session: event.session });
     } else if (event.kind === 'host-suspected' && event.on)
       this.#notify({ ...none, kind: 'host-suspect', host: event.host });
+    for (const change of this.#parkings.after(event, effects)) this.#notify({ ...none, ...change });
     // An indexed loop for speed: this runs for every event.
     for (let index = 0; index < effects.length; index++) this.#effect(effects[index]!, event);
   }

@@ -1,3 +1,4 @@
+import { clusterUsage, type MemoryTotals, memoryTotals } from '../../core/gpus/usage.ts';
 import type { State } from '../../core/state/state.ts';
 import { advanceTotals, type Totals } from '../../core/state/totals.ts';
 
@@ -15,6 +16,8 @@ export interface Sample {
   readonly boundGpuMs: number;
   readonly allocatedGpuMs: number;
   readonly demandedGpuMs: number;
+  /** the GPUs' memory at this moment; absent unless cells share GPUs */
+  readonly memory?: MemoryTotals | undefined;
 }
 
 /** Samples the scheduler's cumulative GPU time at regular intervals, thinned to fit a chart. */
@@ -32,8 +35,10 @@ export class Samples {
 
   /** Takes the samples due up to `at`. Call it before the scheduler handles an event at `at`. */
   before(at: number): void {
+    if (this.#next > at) return;
+    const memory = this.#memory();
     while (this.#next <= at) {
-      this.list.push(this.upTo(this.#next));
+      this.list.push(this.upTo(this.#next, memory));
       if (this.list.length > MAX) {
         this.list = this.list.filter((_, index) => index % 2 === 0);
         this.#interval *= 2;
@@ -43,10 +48,15 @@ export class Samples {
   }
 
   /** The cumulative GPU time extrapolated to `at`, assuming no further scheduler events. */
-  upTo(at: number): Sample {
+  upTo(at: number, memory = this.#memory()): Sample {
     const totals = { ...this.#state.totals };
     advanceTotals(totals, at, this.#state.config.replicas);
-    return sampleOf(totals);
+    return { ...sampleOf(totals), memory };
+  }
+
+  #memory(): MemoryTotals | undefined {
+    const state = this.#state;
+    return state.sharesGpus ? memoryTotals(clusterUsage(state, state.now)) : undefined;
   }
 }
 

@@ -1,5 +1,6 @@
 import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
 import type { Refusal } from '../../core/reasons.ts';
+import type { NamedUsage } from '../../live/api/gpu-usage.ts';
 
 /**
  * The whole cluster at one moment, as plain data for the page to render. It is built from the
@@ -18,6 +19,9 @@ export interface View {
   readonly totals: ViewTotals;
   /** the cluster's hosts in the order in which they were added, without those that have left */
   readonly hosts: readonly HostView[];
+  readonly gpuUsage: NamedUsage;
+  /** 1,000 in a simulation, whose sizes are given so; 1,024 on real GPUs */
+  readonly mbPerGb: number;
   /** open notebooks, in order of opening */
   readonly notebooks: readonly NotebookView[];
   /** waiting cells, in queue order */
@@ -41,7 +45,7 @@ export interface ViewTotals {
   readonly waiting: number;
 }
 
-/** One host at the shown moment, with its GPUs and the notebooks that have replicas on it. */
+/** One host at the shown moment, with the notebooks that have replicas on it. */
 export interface HostView {
   readonly id: string;
   readonly state: 'coming' | 'up' | 'draining' | 'leaving';
@@ -50,17 +54,8 @@ export interface HostView {
    */
   readonly isSuspect: boolean;
   readonly gpuType: string;
-  readonly gpus: readonly GpuView[];
   /** ids of the notebooks that have a replica on this host */
   readonly replicas: readonly string[];
-}
-
-/** One GPU at the shown moment, and the notebook that holds it. */
-export interface GpuView {
-  /** `reserved`: a notebook holds the GPU between cells; `excluded`: the GPU must not be used */
-  readonly state: 'free' | 'cell' | 'reserved' | 'excluded';
-  /** id of the notebook that holds the GPU, or of one holder if the GPU is shared; '' for none */
-  readonly notebook: string;
 }
 
 /** One open notebook at the shown moment, with its kernel's replicas and its current cell. */
@@ -168,5 +163,8 @@ export type HappeningKind =
   /** a cell has ended; `detail` is `completed`, `aborted` or `rejected` */
   | 'reply'
   | 'replica-lost'
+  /** an idle process has moved its GPU state to host memory, or back */
+  | 'park'
+  | 'return'
   | 'suspend'
   | 'resume';

@@ -62,7 +62,7 @@ async function watched(page: Page, system: System) {
   const id = await notebook(system, 'train.ipynb');
   const client = await system.client(id);
   const running = client.execute(CODE, { allowStdin: true });
-  await page.getByRole('button', { name: /GPU \d of h\d: in use by train\.ipynb/ }).click();
+  await page.getByRole('button', { name: /GPU \d of h\d: admin train\.ipynb, running/ }).click();
   assert.is(await page.getByText('has a replica').count(), 3);
   await page.getByRole('button', { name: 'GPUs requested' }).waitFor();
   const details = page.getByRole('region', { name: 'train.ipynb' });
@@ -106,7 +106,9 @@ testWithPart(
       });
       const other = await opened(browser, system, token);
       const { id, answer } = await watched(page, system);
-      await other.getByLabel('in use by another user').waitFor();
+      await other.getByLabel(/GPU \d of h\d: another user, running/).waitFor();
+      await page.getByText('What if', { exact: true }).waitFor();
+      assert.is(await other.getByText('What if', { exact: true }).count(), 0);
       await other.getByText('1 running', { exact: true }).waitFor();
       assert.not.match(await other.content(), /train/);
       await answer();

@@ -1,0 +1,202 @@
+import { usedMb } from '../core/gpus/usage.ts';
+import {
+  type NamedGpu,
+  type NamedHolder,
+  type NamedUsage,
+  queueText,
+  stateText,
+  whatText,
+} from '../live/api/gpu-usage.ts';
+import { gbText } from '../live/wire/gpu-memory.ts';
+import { chosen, view } from './model/model.ts';
+import type { HostRow, HostRowState } from './rows.ts';
+import { choose } from './state.tsx';
+
+const HOST_WORDS: Readonly<Record<HostRowState, string>> = {
+  up: '',
+  reserved: 'reserved for a long-waiting cell',
+  suspect: 'unresponsive',
+  failing: 'kernels do not start',
+  draining: 'draining',
+  lost: 'down',
+  unused: 'not in service',
+  coming: 'starting',
+};
+
+/** With more GPUs, the bars are small and have no labels, so that all fit on the screen. */
+const MAX_LABELLED_GPUS = 16;
+const MAX_LISTED_HOLDERS = 12;
+
+/** A size in the GB of the run that is shown. */
+export function sizeText(mb: number): string {
+  return gbText(mb, view.value?.mbPerGb);
+}
+
+interface BarsProps {
+  hosts: readonly HostRow[];
+  usage: NamedUsage;
+  /** a few words beside a host's name */
+  summaryOf?: (host: HostRow) => string;
+  /** whether a click on a segment opens its notebook's details */
+  canChoose?: boolean;
+}
+
+/** One bar for each GPU with a segment for each holder, and who is parked or waits. */
+export function GpuBars({ hosts, usage, summaryOf, canChoose = false }: BarsProps) {
+  const isMany = hosts.flatMap(({ gpus }) => gpus).length > MAX_LABELLED_GPUS;
+  // A program's segment is often too narrow for its name, and no table lists it.
+  const programs = usage.gpus.flatMap(({ holders }) => holders.filter(({ pid }) => pid));
+  return (
+    <>
+      {hosts.length === 0 && <p class="empty">No host has joined yet.</p>}
+      <ul class={isMany ? 'hosts many' : 'hosts'}>
+        {hosts.map((host) => (
+          <Host key={host.id} host={host} summary={summaryOf?.(host)} canChoose={canChoose} />
+        ))}
+      </ul>
+      <Listed title="Outside NotebookOS" kind="outside" holders={programs} canChoose={false} />
+      <Listed title="Parked in RAM" kind="parked" holders={usage.parked} canChoose={canChoose} />
+      <Listed title="Waiting" kind="queued" holders={usage.waiting} canChoose={canChoose} />
+    </>
+  );
+}
+
+interface HostProps {
+  host: HostRow;
+  summary: string | undefined;
+  canChoose: boolean;
+}
+
+function Host({ host, summary, canChoose }: HostProps) {
+  const { id, state, note, gpus, gpuModels, replicas } = host;
+  const hasReplica = canChoose && chosen.value !== '' && replicas.includes(chosen.value);
+  const words = [summary, HOST_WORDS[state], hasReplica && 'has a replica', gpuModels?.join('; ')];
+  const hasSizes = gpus.some(({ totalMb }) => totalMb > 0);
+  return (
+    <li class={`host ${state}${hasReplica ? ' marked' : ''}`}>
+      <p title={[HOST_WORDS[state], note].filter(Boolean).join(': ')}>
+        <b>{id}</b>
+        {words.filter(Boolean).map((text) => (
+          <small key={text}>{text}</small>
+        ))}
+      </p>
+      <div class={hasSizes ? 'gpus' : 'gpus whole'}>
+        {gpus.map((gpu) => (
+          <Gpu key={gpu.gpu} gpu={gpu} note={note} canChoose={canChoose} />
+        ))}
+      </div>
+    </li>
+  );
+}
+
+function Gpu({ gpu, note, canChoose }: { gpu: NamedGpu; note: string; canChoose: boolean }) {
+  const { totalMb, holders, isExcluded } = gpu;
+  const place = `GPU ${gpu.gpu} of ${gpu.host}`;
+  const shareOf = ({ memoryMb, leasedShare = 0 }: NamedHolder): number =>
+    Math.max(leasedShare, totalMb === 0 ? 0 : memoryMb / totalMb);
+  const outOfUse = `${place}: out of use${note && `. ${note}`}`;
+  return (
+    <div class={isExcluded ? 'gpu excluded' : 'gpu'} title={isExcluded ? outOfUse : place}>
+      <small>
+        <b>GPU {gpu.gpu}</b> {isExcluded && 'out of use'}
+        {!isExcluded &&
+          totalMb > 0 &&
+          `${sizeText(usedMb(gpu)).replace(' GB', '')} of ${sizeText(totalMb)}`}
+      </small>
+      <div class="bar">
+        {holders.map((holder, at) =>
+          shareOf(holder) === 0 ? null : (
+            <Segment
+              key={holder.kernel ?? at}
+              holder={holder}
+              kind={holder.state}
+              place={place}
+              state={stateText(holder)}
+              share={shareOf(holder)}
+              canChoose={canChoose}
+            />
+          ),
+        )}
+      </div>
+    </div>
+  );
+}
+
+interface ListedProps {
+  title: string;
+  kind: 'outside' | 'parked' | 'queued';
+  holders: readonly NamedHolder[];
+  canChoose: boolean;
+}
+
+function Listed({ title, kind, holders, canChoose }: ListedProps) {
+  if (holders.length === 0) return null;
+  const more = holders.length - MAX_LISTED_HOLDERS;
+  return (
+    <div class="listed">
+      <small>
+        <b>{title}</b> {more > 0 && `${MAX_LISTED_HOLDERS} of ${holders.length}`}
+      </small>
+      <div>
+        {holders.slice(0, MAX_LISTED_HOLDERS).map((holder, at) => (
+          <Segment
+            key={holder.kernel ?? at}
+            holder={holder}
+            kind={kind}
+            place={title}
+            state={kind === 'queued' ? queueText(holder, at) : stateText(holder)}
+            canChoose={canChoose}
+          />
+        ))}
+      </div>
+    </div>
+  );
+}
+
+interface SegmentProps {
+  holder: NamedHolder;
+  kind: NamedHolder['state'] | ListedProps['kind'];
+  place: string;
+  state: string;
+  /** its part of the bar's width */
+  share?: number;
+  canChoose: boolean;
+}
+
+function Segment({ holder, kind, place, state, share, canChoose }: SegmentProps) {
+  const { kernel, user = '', memoryMb } = holder;
+  // A simulated notebook is named after its user, and that name is enough.
+  const isNamedAfterUser = user !== '' && whatText(holder).startsWith(`${user}-`);
+  const what = isNamedAfterUser ? '' : whatText(holder);
+  const details = memoryMb === 0 ? state : `${sizeText(memoryMb)}, ${state}`;
+  const title = `${place}: ${`${user} ${what}`.trim()}, ${details}`;
+  const shared = {
+    class: `holder ${kind}${kernel === undefined ? ' unnamed' : ''}`,
+    style: share === undefined ? {} : { width: `${100 * share}%` },
+    title,
+    'aria-label': title,
+  };
+  // The style sheet shows these texts, so that a search of the page finds each notebook once.
+  const labels = (
+    <>
+      <span data-who={user} data-what={what} />
+      <span data-what={details.replace(' for ', ' ')} />
+    </>
+  );
+  if (kernel === undefined || !canChoose)
+    return (
+      <span role="img" {...shared}>
+        {labels}
+      </span>
+    );
+  return (
+    <button
+      type="button"
+      aria-pressed={chosen.value === kernel}
+      onClick={() => choose(kernel)}
+      {...shared}
+    >
+      {labels}
+    </button>
+  );
+}
