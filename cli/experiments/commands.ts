@@ -51,12 +51,12 @@ const STUDY: OptionTable = {
 const SERVER: OptionTable = {
   server: flag('simulate people on one server, against plain sharing and culling'),
   profile: word(
-    'how they work: lab or class, each also with -run-all or -mixed (default class-run-all)',
+    'how they work: class-lesson (default); or lab or class, each also with -run-all or -mixed',
   ),
   users: wholeNumber(
     'users',
     [1, 200],
-    'people who use the server; 0.4 to 1.6 times as many are tried too (default 20)',
+    'people who use the server; 0.5 to 1.25 times as many are tried too (default 24)',
   ),
   gpus: wholeNumber('gpus', [1, 16], 'GPUs of the server (default 4)'),
   'gpu-gb': amount('gpu-gb', 1, 'memory of each GPU, in GB (default 24)'),
@@ -67,7 +67,7 @@ const SERVER: OptionTable = {
     [1, 100],
     'percent of a GPU that a cell keeps busy (default: drawn from measured trainings)',
   ),
-  days: wholeNumber('days', [1, 1000], 'days to simulate (default 40)'),
+  days: wholeNumber('days', [1, 1000], 'days to simulate (default 20)'),
 };
 
 const NAMES: OptionTable = {

@@ -1,20 +1,20 @@
 // A worker of `nbos demo --server`, which simulates one day for each order.
 import { serverConfig } from '../../experiments/builtin/one-server.ts';
-import type { DemoServer } from '../../experiments/builtin/server-demo.ts';
+import type { Variant } from '../../experiments/builtin/server-variants.ts';
 import type { ComparedRun } from '../../experiments/run/compare.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
 import { serveOrders } from '../../experiments/run/worker-loop.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 
 export interface DayOrder {
-  readonly server: DemoServer;
-  readonly policies: readonly string[];
+  readonly variant: Variant;
   readonly seed: number;
 }
 
-serveOrders(async ({ server, policies, seed }: DayOrder) => {
+serveOrders(async ({ variant, seed }: DayOrder) => {
+  const { server, policies } = variant;
   const trace = synthesize({ profile: server.profile, sessions: server.users, hours: 24, seed });
-  const config = { ...serverConfig(server), seed };
+  const config = { ...serverConfig(server), ...variant.config, seed };
   const runs: ComparedRun[] = [];
   for (const policy of policies) {
     const { summary } = await simulate({ trace, policy, config });

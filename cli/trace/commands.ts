@@ -78,7 +78,7 @@ export function addTraceCommands(program: Program): void {
       'generate a workload like a published one, or the cells of a lab or a class',
       {
         profile: word(
-          'adobe-15s, adobe-60s, lab or class; with measured cells and Run All: lab-run-all, class-run-all; with mixed model sizes too: lab-mixed, class-mixed',
+          'adobe-15s, adobe-60s, lab or class; with measured cells and Run All: lab-run-all, class-run-all; with mixed model sizes too: lab-mixed, class-mixed; one notebook for all: class-lesson',
           { default: 'adobe-15s' },
         ),
         sessions: count('sessions', 1, 'sessions', { default: '50' }),

@@ -860,7 +860,7 @@ export const OPTIONS = {
       max: DAY_MS,
       unit: 'ms',
       source: 'guess',
-      meaning: 'interval of the rows of timeline.csv',
+      meaning: 'interval of the rows of timeline.csv, and the shortest of gpus.csv',
     },
     timelineRows: {
       default: 1_000_000,

@@ -12,6 +12,7 @@ export interface CellFacts {
   readonly warmup: boolean;
   readonly userId: string;
   readonly jobId: string;
+  readonly gpuIds: string;
 }
 
 /** The members of an execution that a row of cells.csv holds. */
@@ -66,5 +67,6 @@ export function cellRow(
   row[at++] = done && facts.durationMs > 0 ? tct / facts.durationMs : null;
   row[at++] = facts.userId;
   row[at++] = facts.jobId;
+  row[at++] = facts.gpuIds;
   return row;
 }

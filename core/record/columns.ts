@@ -13,7 +13,7 @@ export interface Column {
   readonly kind: ColumnKind;
   readonly meaning: string;
   /**
-   * set if reports written by version 0.1.0 lack this column; readers then treat its values as
+   * set if reports of an earlier version lack this column; readers then treat its values as
    * empty
    */
   readonly isNew?: true;
@@ -116,6 +116,13 @@ export const CELL_COLUMNS: readonly Column[] = [
   number('slowdown', 'tct_ms / duration_ms; empty for a duration of 0'),
   text('user_id', 'user, as in the trace'),
   text('job_id', 'job, as in the trace; empty where it names none'),
+  {
+    ...text(
+      'gpu_ids',
+      'the GPUs of its host on which it last ran, from 0, separated by spaces; empty if it had none or they are unknown',
+    ),
+    isNew: true,
+  },
 ];
 
 export const SESSION_COLUMNS: readonly Column[] = [
@@ -172,6 +179,32 @@ export const TIMELINE_COLUMNS: readonly Column[] = [
     'GPUs of the cells that would run had every cell started at its submission',
   ),
   integer('oracle_hosts', 'the same rounded up to whole hosts of the first type'),
+];
+
+/** Each sample has a row for each GPU, and a row with `host` -1 for what belongs to no GPU. */
+export const GPU_COLUMNS: readonly Column[] = [
+  integer('time_ms', 'moment of the sample, after all events before it'),
+  integer('host', 'ordinal of the host; -1 in the row of the queue, which ends each sample'),
+  integer('gpu', 'number of the GPU on its host, from 0; -1 in the row of the queue'),
+  integer('total_mb', "the GPU's memory; 0 if unknown"),
+  integer('running_mb', 'memory of processes that run a cell, or compute between cells'),
+  integer('idle_mb', 'memory of idle processes'),
+  integer('waiting_mb', 'memory of processes whose cell waits or is suspended'),
+  integer('outside_mb', 'memory of programs outside NotebookOS, and of the driver'),
+  integer('reserved_mb', 'memory that is leased, as with a whole GPU, and not known to be used'),
+  integer('free_mb', 'the rest of total_mb; 0 on a GPU that is out of use'),
+  integer('parked_mb', 'memory of idle processes that have left this GPU for host memory'),
+  integer('queued_mb', 'in the row of the queue: memory that waiting cells are known to lack'),
+  number(
+    'load_gpus',
+    "summed shares of the GPU's time that its running cells would use alone, so above 1 they slow each other; empty while one is not measured",
+  ),
+  integer('running_cells', 'cells and other work that run on the GPU'),
+  integer('waiting_cells', 'in the row of the queue: cells that wait for GPUs'),
+  integer(
+    'new_oom_errors',
+    'in the row of the queue: out-of-memory errors since the previous sample',
+  ),
 ];
 
 export const EVENT_COLUMNS: readonly Column[] = [
@@ -288,7 +321,10 @@ export const SUMMARY_COLUMNS: readonly Column[] = [
       'GPUs of idle hosts that would be released, if their replicas had somewhere to go, x time',
     ),
     number('buffer_gpu_hours', 'GPUs of all other idle hosts x time'),
-    integer('knows_future', '1 if the policy is told how long cells will run, else 0'),
+    integer(
+      'knows_future',
+      '1 if the policy is told how long cells will run or how much memory they will take, else 0',
+    ),
     number('delay_p999_ms', 'interactivity delay, 99.9th percentile'),
     integer('parkings', "idle processes parked to free GPUs for another kernel's cell"),
     integer(
@@ -341,6 +377,7 @@ export const REPORTS = {
   'sessions.csv': SESSION_COLUMNS,
   'hosts.csv': HOST_COLUMNS,
   'timeline.csv': TIMELINE_COLUMNS,
+  'gpus.csv': GPU_COLUMNS,
   'events.csv': EVENT_COLUMNS,
   'summary.csv': SUMMARY_COLUMNS,
 } as const;
@@ -352,5 +389,6 @@ export const DEFAULT_REPORTS: readonly ReportName[] = [
   'sessions.csv',
   'hosts.csv',
   'timeline.csv',
+  'gpus.csv',
   'summary.csv',
 ];

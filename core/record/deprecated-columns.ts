@@ -31,6 +31,7 @@ export const DEPRECATED_COLUMNS: Readonly<Record<ReportName, readonly Deprecated
     ),
     renamed('committed_gpus', 'bound_gpus'),
   ],
+  'gpus.csv': [],
   'events.csv': [],
   'summary.csv': [
     deprecated(

@@ -28,8 +28,12 @@ export interface Server {
 }
 
 export const USUAL_SERVER: Server = { users: 20, gpus: 4, gpuGb: 24, modelGb: 5 };
-export const USUAL_PROFILE: PeopleName = 'class-run-all';
-export const USUAL_DAYS = 40;
+export const LESSON: PeopleName = 'class-lesson';
+export const LESSON_USERS = 24;
+export const USUAL_DAYS = 20;
+
+export const LOST = 'daily_lost_minutes';
+export const ERRORS = 'oom_errors';
 
 /** The studies' seeds start above this number. Never tune a policy on them. */
 const HELD_OUT_SEEDS = 12_000;

@@ -2,95 +2,102 @@ import { join } from 'node:path';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import { minBy } from '../../core/min-by.ts';
 import { counted } from '../../core/text.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
-import type { PeopleName } from '../../traces/synthesize/people.ts';
 import { curvesFigure } from '../figures/curves.ts';
-import { dayFigure } from '../figures/day.ts';
 import { darkRules, drawFigures, escapeText, type Figure } from '../figures/index.ts';
+import { MEMORY_CAPTION, type MemoryCourse, memoryFigure } from '../figures/memory.ts';
 import { writeCsv } from '../report/csv.ts';
-import { recordDay } from '../report/day-recorder.ts';
 import type { Table } from '../report/findings.ts';
+import { readMemoryCourse } from '../report/memory-course.ts';
 import { figureHtml, htmlDocument, tableHtml } from '../report/page.ts';
-import {
-  CARRIES_TEXT,
-  type Crowd,
-  capacityOf,
-  capacityText,
-  ERRORS,
-  LOST,
-  MAX_ERRORS,
-  MAX_LOST_MINUTES,
-} from './crowds.ts';
+import { lossText } from '../report/run-figures.ts';
+import type { RunSource } from '../run/execute.ts';
+import { simulate } from '../run/simulate.ts';
 import {
   ASSUMPTIONS,
   CULLING,
+  ERRORS,
   intervalText,
+  LESSON,
+  LOST,
   meanOver,
   OURS,
   PLAIN,
   type Server,
   serverConfig,
 } from './one-server.ts';
+import { DEMO_POLICIES, type DemoServer, type Outcome, type Variant } from './server-variants.ts';
 
-/** The report of `nbos demo --server`: how many people a server carries, and one day on it. */
-
-export interface DemoServer extends Server {
-  readonly profile: PeopleName;
-}
+/** The report of `nbos demo --server`: what a group of people loses on one server. */
 
 export interface ServerReport {
-  readonly finding: string;
+  /** the setting, and then the result */
+  readonly finding: readonly [string, string];
   readonly tables: readonly Table[];
   /** the command that simulates this server, for readers to fill in their own numbers */
   readonly command: string;
+  /** the run folder of the pictured day under NotebookOS */
+  readonly day: string;
 }
 
-const NAMES = {
+const NAMES: Readonly<Record<string, string>> = {
   [OURS]: 'NotebookOS',
   [PLAIN]: 'Plain sharing',
   [CULLING]: 'Reserving, with culling',
-} as const;
-export const DEMO_POLICIES = [OURS, PLAIN, CULLING] as const;
+};
 const WORST = 'worst_user_daily_lost_minutes';
-export const TIE_TEXT =
-  'Everybody works on a different notebook here; a class that follows one lesson gains far less. With room to spare, the two only tie. Other assumptions about load, memory peaks and the driver can also shrink a gain to a tie.';
 const RIVALS =
   'NotebookOS runs its default policy, shared; the policy named notebookos is that of the paper. Under plain sharing, everybody picks the emptiest GPU, and idle kernels are culled after an hour. Under reserving, each notebook holds a GPU until it has idled for 30 minutes.';
 
-/** Writes report.html, its figures, days.csv and people.csv into `out`. */
+/** Writes report.html, its figures, three CSV files and the runs of one day into `out`. */
 export async function writeServerReport(
   server: DemoServer,
-  crowds: readonly Crowd[],
+  outcomes: readonly Outcome[],
   out: string,
 ): Promise<ServerReport> {
-  const given = DEMO_POLICIES.map((policy) => crowdOf(crowds, policy, server.users)!);
-  const report = {
-    finding: findingOf(server, crowds),
-    tables: [peopleTable(crowds), daysTable(given)],
-    command: commandOf(server),
-  };
-  const { figures, styles } = drawFigures([peopleFigure(crowds), await typicalDay(server, given)], {
-    notebookos: NAMES[OURS],
-  });
-  const sections = figures.map(
-    (each, at) => figureHtml(each) + tableHtml(report.tables[at]!, styles),
+  const ofKind = (kind: Variant['kind']) => outcomes.filter((each) => each.variant.kind === kind);
+  const given = ofKind('given');
+  const people = [...given, ...ofKind('people')].sort(
+    (a, b) => a.variant.server.users - b.variant.server.users,
   );
+  const range = [...given, ...ofKind('range')];
+  const report = {
+    finding: [settingOf(server), resultOf(given)] as const,
+    tables: [
+      givenTable(given),
+      rivalsTable('range', 'With one assumption changed', range, ({ label }) => label),
+      rivalsTable('people', 'With more or fewer people', people, (each) => `${each.server.users}`),
+    ],
+    command: commandOf(server),
+    day: join(out, 'day', OURS),
+  };
+  const { figures, styles } = drawFigures(
+    [await typicalDay(server, given, join(out, 'day')), peopleFigure(people)],
+    { notebookos: NAMES[OURS]! },
+  );
+  const [memory, curves] = figures;
+  const tables = report.tables.map((table) => tableHtml(table, styles));
   const body = `<header><h1>One GPU server, simulated</h1>
-<p class="result">${escapeText(report.finding)}</p>
-<p>${TIE_TEXT} <code>npx nbos experiment run sharing</code> shows the range.</p></header>
-<main>${sections.join('\n')}
-<div class="notes"><p>${RIVALS}</p><p>${machineText(server)}</p><p>${ASSUMPTIONS}</p></div>
+<p>${escapeText(report.finding[0])}</p>
+<p class="result">${escapeText(report.finding[1])}</p></header>
+<main>${figureHtml({ ...memory!, panels: memory!.panels.slice(0, 2) })}
+<p>To watch that day in the dashboard: <code>npx nbos view ${escapeText(report.day)}</code></p>
+${tables[0]}${tables[1]}${figureHtml(curves!)}${tables[2]}
+<div class="notes"><p>${RIVALS}</p><p>${machineText(server)}</p>
+<p>${ASSUMPTIONS}
+<code>npx nbos experiment run sharing</code> changes these assumptions.</p></div>
 <h2>Try your own numbers</h2><p><code>${escapeText(report.command)}</code></p></main>`;
   makeFolder(join(out, 'figures'));
-  const names = ['people-errors', 'people-minutes', ...DEMO_POLICIES.map((name) => `day-${name}`)];
+  const names = [...DEMO_POLICIES.map((name) => `day-${name}`), 'people-errors', 'people-minutes'];
   for (const [at, panel] of figures.flatMap(({ panels }) => panels).entries())
     writeWholeFile(join(out, 'figures', `${names[at]}.svg`), panel);
   writeDays(join(out, 'days.csv'), given);
-  writeDays(join(out, 'people.csv'), crowds);
-  const style = `figure, section, .notes { margin: 0 0 1.5rem; }
+  writeDays(join(out, 'people.csv'), people);
+  writeDays(join(out, 'range.csv'), range);
+  const style = `figure, section, .notes, main > p { margin: 0 0 1.5rem; }
 .panels { grid-template-columns: repeat(auto-fit, minmax(min(100%, 20rem), 1fr)); }`;
   writeWholeFile(
     join(out, 'report.html'),
@@ -99,16 +106,15 @@ export async function writeServerReport(
   return report;
 }
 
-function crowdOf(crowds: readonly Crowd[], policy: string, users: number): Crowd | undefined {
-  return crowds.find((each) => each.policy === policy && each.users === users);
-}
-
-function writeDays(path: string, crowds: readonly Crowd[]): void {
+function writeDays(path: string, outcomes: readonly Outcome[]): void {
   const columns = [LOST, WORST, 'daily_wait_minutes', ERRORS];
-  const rows = crowds.flatMap(({ policy, users, days }) =>
-    days.map(({ seed, summary }) => [policy, seed, ...columns.map((name) => summary[name]), users]),
+  const rows = outcomes.flatMap(({ policy, variant, days }) =>
+    days.map(({ seed, summary }) => {
+      const values = columns.map((name) => summary[name]);
+      return [policy, seed, ...values, variant.server.users, variant.label];
+    }),
   );
-  writeCsv(path, ['policy', 'seed', ...columns, 'users'], rows);
+  writeCsv(path, ['policy', 'seed', ...columns, 'users', 'variant'], rows);
 }
 
 function ramGbOf(server: Server): number {
@@ -116,9 +122,9 @@ function ramGbOf(server: Server): number {
   return server.ramGb ?? Math.round(type!.memoryMb / 1000);
 }
 
-function machineText(server: Server): string {
-  const load = server.gpuLoadPercent ? `${server.gpuLoadPercent} %` : 'on average half';
-  return `A cell keeps ${load} of a GPU busy. The server has driver 575 or later, and ${ramGbOf(server)} GB of RAM in which to park idle notebooks.`;
+function machineText({ gpuLoadPercent }: Server): string {
+  const load = gpuLoadPercent ? `${gpuLoadPercent} %` : 'on average half';
+  return `A cell keeps ${load} of a GPU busy. Parking needs driver 575 or later.`;
 }
 
 function commandOf(server: DemoServer): string {
@@ -127,109 +133,129 @@ function commandOf(server: DemoServer): string {
   return `npx nbos demo --server --profile ${profile} --users ${users} --gpus ${gpus} --gpu-gb ${gpuGb} --model-gb ${modelGb} --ram-gb ${ramGbOf(server)}${load}`;
 }
 
-function findingOf(
-  { profile, gpus, gpuGb, modelGb }: DemoServer,
-  crowds: readonly Crowd[],
-): string {
-  const [ours, plain] = [OURS, PLAIN].map((policy) => capacityText(capacityOf(crowds, policy)));
-  const models = profile.endsWith('-mixed') ? 'models of mixed sizes' : `${modelGb} GB models`;
-  return `With ${models} on ${counted(gpus, 'GPU')} of ${gpuGb} GB, a server carries a ${profile.split('-')[0]} of ${ours} with NotebookOS, and of ${plain} with plain sharing.`;
+function settingOf(server: DemoServer): string {
+  const { profile, users, gpus, gpuGb, modelGb } = server;
+  const work = profile === LESSON ? 'follows one lesson' : 'works on separate notebooks';
+  const sizes = profile.endsWith('-mixed') ? 'mixed sizes' : `${modelGb} GB`;
+  return `A ${profile.split('-')[0]} of ${users} ${work}, on ${counted(gpus, 'GPU')} of ${gpuGb} GB with ${ramGbOf(server)} GB of RAM. We assume models of ${sizes}.`;
 }
 
-function peopleTable(crowds: readonly Crowd[]): Table {
-  const sizes = [...new Set(crowds.map(({ users }) => users))].sort((a, b) => a - b);
+function resultOf([ours, plain]: readonly Outcome[]): string {
+  const mean = ({ days }: Outcome, column: string) => minutesText(meanOver(days, column).mean);
+  return `Neighbours cause ${mean(ours!, ERRORS)} out-of-memory errors a day with NotebookOS, and ${mean(plain!, ERRORS)} with plain sharing. Each person loses ${mean(ours!, LOST)} minutes, against ${mean(plain!, LOST)}.`;
+}
+
+function givenTable(given: readonly Outcome[]): Table {
   return {
-    name: 'people',
-    title: `Out-of-memory errors a day and minutes lost per user: means over ${counted(crowds[0]!.days.length, 'generated day')}`,
+    name: 'days',
+    title: `Means over ${counted(given[0]!.days.length, 'generated day')}; brackets are 95 % intervals`,
+    columns: ['policy', 'out-of-memory errors a day', 'minutes lost per user', 'worst-off user'],
+    rows: given.map(({ policy, days }) => [
+      NAMES[policy]!,
+      intervalText(meanOver(days, ERRORS)),
+      intervalText(meanOver(days, LOST)),
+      minutesText(meanOver(days, WORST).mean),
+    ]),
+  };
+}
+
+/** A row for each variant. One that changes nothing for plain sharing repeats the given figures. */
+function rivalsTable(
+  name: 'range' | 'people',
+  title: string,
+  outcomes: readonly Outcome[],
+  labelOf: (variant: Variant) => string,
+): Table {
+  const plain = outcomes.filter(({ policy }) => policy === PLAIN);
+  return {
+    name,
+    title: `${title}: out-of-memory errors a day, and minutes lost per user`,
     columns: [
-      'people',
+      name === 'range' ? 'change' : name,
       'errors, NotebookOS',
       'errors, plain',
       'minutes, NotebookOS',
       'minutes, plain',
     ],
-    rows: sizes.map((users) => [
-      String(users),
-      ...[ERRORS, LOST].flatMap((column) =>
-        [OURS, PLAIN].map((policy) =>
-          intervalText(meanOver(crowdOf(crowds, policy, users)!.days, column)),
-        ),
-      ),
-    ]),
+    rows: outcomes
+      .filter(({ policy }) => policy === OURS)
+      .map((ours) => {
+        const rival = plain.find(({ variant }) => variant.server === ours.variant.server)!;
+        const means = [ERRORS, LOST].flatMap((column) =>
+          [ours, rival].map(({ days }) => intervalText(meanOver(days, column))),
+        );
+        return [labelOf(ours.variant), ...means];
+      }),
   };
 }
 
-function daysTable(given: readonly Crowd[]): Table {
-  return {
-    name: 'days',
-    title: `With ${counted(given[0]!.users, 'user')}; brackets are 95 % intervals`,
-    columns: ['policy', 'minutes lost per user', 'worst-off user', 'out-of-memory errors a day'],
-    rows: given.map(({ days }, at) => [
-      NAMES[DEMO_POLICIES[at]!],
-      intervalText(meanOver(days, LOST)),
-      minutesText(meanOver(days, WORST).mean),
-      meanOver(days, ERRORS).mean.toFixed(2),
-    ]),
-  };
-}
-
-function peopleFigure(crowds: readonly Crowd[]): Figure {
+function peopleFigure(people: readonly Outcome[]): Figure {
   const valuesOf = (column: string) =>
-    crowds
+    people
       .filter(({ policy }) => policy !== CULLING)
-      .map(({ policy, users, days }) => ({
+      .map(({ policy, variant, days }) => ({
         // This name gives the line the colour that NotebookOS has in every report.
-        policy: policy === OURS ? 'notebookos' : NAMES[PLAIN],
-        x: users,
+        policy: policy === OURS ? 'notebookos' : NAMES[PLAIN]!,
+        x: variant.server.users,
         value: meanOver(days, column),
       }));
   return curvesFigure(
     'people',
     'More people on the same server',
-    `${CARRIES_TEXT} Bands are 95 % intervals.`,
+    'Bands are 95 % intervals.',
     { label: 'people' },
     [
       {
         title: 'Out-of-memory errors',
-        unit: 'a day, caused by neighbours (square-root scale)',
-        limit: MAX_ERRORS,
-        scale: 'sqrt',
+        unit: 'a day, caused by neighbours',
         values: valuesOf(ERRORS),
       },
-      {
-        title: 'Minutes lost',
-        unit: 'per person and day',
-        limit: MAX_LOST_MINUTES,
-        values: valuesOf(LOST),
-      },
+      { title: 'Minutes lost', unit: 'per person and day', values: valuesOf(LOST) },
     ],
   );
 }
 
-/** Draws the day whose losses under NotebookOS and plain sharing are closest to their means. */
-async function typicalDay(server: DemoServer, given: readonly Crowd[]): Promise<Figure> {
-  const valueOn = (seed: number, { days }: Crowd, column: string): number =>
-    summaryValue(days.find((each) => each.seed === seed)!.summary, column);
+/**
+ * Draws the day whose losses under NotebookOS and plain sharing are closest to their means, and
+ * leaves its runs in `folder`.
+ */
+async function typicalDay(
+  server: DemoServer,
+  given: readonly Outcome[],
+  folder: string,
+): Promise<Figure> {
   const means = given
     .filter(({ policy }) => policy !== CULLING)
-    .map((crowd) => ({ crowd, mean: meanOver(crowd.days, LOST).mean }));
-  const { seed } = minBy(given[0]!.days, (each) => [
-    means.reduce(
-      (sum, { crowd, mean }) => sum + Math.abs(valueOn(each.seed, crowd, LOST) / mean - 1),
-      0,
-    ),
+    .map(({ days }) => ({ days, mean: meanOver(days, LOST).mean }));
+  const { seed } = minBy(given[0]!.days, (day) => [
+    means.reduce((sum, { days, mean }) => {
+      const lost = summaryValue(days.find((each) => each.seed === day.seed)!.summary, LOST);
+      return sum + Math.abs(lost / mean - 1);
+    }, 0),
   ])!;
-  const trace = synthesize({ profile: server.profile, sessions: server.users, hours: 24, seed });
-  const days = [];
-  for (const [at, name] of DEMO_POLICIES.entries()) {
-    const { policy } = await resolvePolicy(name, serverConfig(server));
-    const config = configFor(policy, serverConfig(server), { seed });
-    const result = `${minutesText(valueOn(seed, given[at]!, LOST))} minutes lost per user, ${counted(valueOn(seed, given[at]!, ERRORS), 'out-of-memory error')}`;
-    days.push({ name: NAMES[name], result, ...recordDay(trace, policy, config) });
+  const request = { profile: server.profile, sessions: server.users, hours: 24, seed };
+  const trace = synthesize(request);
+  const courses: MemoryCourse[] = [];
+  for (const policy of DEMO_POLICIES) {
+    const config = { ...serverConfig(server), seed };
+    const out = join(folder, policy);
+    const resolved = await resolvePolicy(policy, config);
+    const source: RunSource = {
+      trace: { synthesize: request },
+      seed,
+      resample: false,
+      policy: resolved.policy.name,
+      policyHash: resolved.hash,
+    };
+    const provenance = { source };
+    const { summary } = await simulate({ trace, policy, config, out, replace: true, provenance });
+    const samples = await readMemoryCourse(out, policy === CULLING ? config.gpuSizeMb : 0);
+    courses.push({ name: NAMES[policy]!, result: lossText(summary), samples });
   }
-  return dayFigure(
+  return memoryFigure(
     "The GPUs' memory on the day closest to the average",
-    `The memory that the notebooks of ${counted(trace.sessions.count, 'user')} hold or wait for, sampled once a minute. The dashed line is all that the GPUs have. A cross marks an out-of-memory error.`,
-    days,
+    `The memory that the notebooks of ${counted(trace.sessions.count, 'user')} hold or wait for. ${MEMORY_CAPTION}`,
+    courses,
+    2,
   );
 }

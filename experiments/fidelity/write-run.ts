@@ -1,5 +1,6 @@
 import { NbosError } from '../../core/errors.ts';
 import { cellRow } from '../../core/record/cell-row.ts';
+import { GpuSamples } from '../../core/record/gpu-rows.ts';
 import { fromRecordText } from '../../core/record/history.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import { type Execution, STEP } from '../../core/state/execution.ts';
@@ -73,7 +74,15 @@ function writeFromRecord(part: JournalPart, name: string, folder: RunFolder): Su
     const { id: sessionId = '', user: userId = '' } = sessions.get(cell.session) ?? {};
     const status = cell.status === 'unknown' ? 'unfinished' : cell.status;
     const durationMs = cell.steps[STEP.run]!;
-    const facts = { sessionId, userId, jobId: '', durationMs, ...cell.need, warmup: false };
+    const facts = {
+      sessionId,
+      userId,
+      jobId: '',
+      gpuIds: '',
+      durationMs,
+      ...cell.need,
+      warmup: false,
+    };
     cells.row(cellRow([], cell, { ...facts, status }));
   }
   cells.close();
@@ -90,8 +99,10 @@ function writeReports(part: JournalPart, name: string, folder: RunFolder): Summa
   const trace = indexedTrace(work, name);
   const oracle = oracleOf(trace);
   const timeline = new Timeline(rows, part.config.timelineMs, oracle, work.endMs);
-  const measured = measure(part, work, name, { cells, events, timeline });
-  for (const writer of [cells, events, rows]) writer.close();
+  const gpuRows = folder.csv('gpus.csv');
+  const gpus = new GpuSamples((row) => gpuRows.row(row), work.endMs);
+  const measured = measure(part, work, name, { cells, events, timeline, gpus });
+  for (const writer of [cells, events, rows, gpuRows]) writer.close();
   const { recorder, state, summary } = measured;
   writeSessions(folder.csv('sessions.csv'), { trace, recorder, state, endMs: work.endMs });
   writeHosts(folder.csv('hosts.csv'), { trace, recorder, state, endMs: work.endMs });

@@ -9,10 +9,6 @@ export interface CurveMeasure {
   readonly title: string;
   readonly unit: string;
   readonly values: readonly CurveValue[];
-  /** the metric's limit, which is drawn as a dashed line */
-  readonly limit?: number;
-  /** 'sqrt' stretches the low end of the y axis, so that small values can be told apart */
-  readonly scale?: 'sqrt';
 }
 
 export interface CurveValue {
@@ -50,12 +46,7 @@ export function curvesFigure(
       title,
       heading: measure.title,
       x,
-      y: {
-        label: measure.unit || 'number',
-        zero: true,
-        ...(measure.scale && { type: measure.scale }),
-      },
-      limit: measure.limit,
+      y: { label: measure.unit || 'number', zero: true },
       series: [...new Set(measure.values.map(({ policy }) => policy))].map((policy): Series => {
         const values = measure.values
           .filter((each) => each.policy === policy && Number.isFinite(each.value.mean))

@@ -1,3 +1,7 @@
+import { existsSync } from 'node:fs';
+import { counted } from '../../core/text.ts';
+import { minutesText } from '../../sim/record/measures.ts';
+import { tablePath } from '../../traces/native/header.ts';
 import {
   completionFigure,
   costFigure,
@@ -11,8 +15,10 @@ import {
   stepsFigure,
   subscriptionFigure,
 } from '../figures/index.ts';
+import { MEMORY_CAPTION, type MemoryCourse, memoryFigure } from '../figures/memory.ts';
 import type { ResultRow } from '../store/result.ts';
 import { type Group, groupsOf } from './comparison.ts';
+import { readMemoryCourse } from './memory-course.ts';
 import { loadRun } from './run-data.ts';
 
 const MAX_POLICIES = 8;
@@ -37,9 +43,32 @@ export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[
   const summed = means.filter((run) => Object.keys(run.summary).length > 0);
   return [
     ...(summed.length > 0 ? [overviewFigure(summed)].map(withNote(ofAllSeeds)) : []),
+    ...(await memoryFigures(groups)).map(withNote(ofFirstSeed)),
     ...courseFigures(runs, first.rows[0]!.config.fixed).map(withNote(ofFirstSeed)),
     ...(summed.length > 0 ? [stepsFigure(summed)].map(withNote(ofAllSeeds)) : []),
   ];
+}
+
+/** The picture of GPU memory for the runs that share GPUs, if there are any. */
+async function memoryFigures(groups: readonly Group[]): Promise<Figure[]> {
+  const courses: MemoryCourse[] = [];
+  for (const { policy, rows } of groups) {
+    const { folder, config, summary } = rows[0]!;
+    const shares = folder !== '' && config.gpuSharing !== 'none';
+    if (!shares || !existsSync(tablePath(folder, 'gpus.csv'))) continue;
+    const samples = await readMemoryCourse(folder);
+    if (samples.length > 1 && samples.some(({ totalGb }) => totalGb > 0))
+      courses.push({ name: policy, result: lossText(summary), samples });
+  }
+  const caption = `The memory that notebooks and jobs hold or wait for. ${MEMORY_CAPTION}`;
+  return courses.length === 0 ? [] : [memoryFigure("The GPUs' memory", caption, courses)];
+}
+
+/** What a run cost its users; '' for a run without a summary. */
+export function lossText(summary: ResultRow['summary']): string {
+  const minutes = Number(summary['daily_lost_minutes']);
+  const errors = counted(Number(summary['oom_errors']), 'out-of-memory error');
+  return Number.isFinite(minutes) ? `${minutesText(minutes)} minutes lost per user, ${errors}` : '';
 }
 
 function withNote(note: string): (figure: Figure) => Figure {

@@ -99,6 +99,8 @@ export interface ControlPlaneOptions {
 
 /** Callbacks through which the control plane has its events journaled and its changes persisted. */
 export interface Witness {
+  /** Called before the scheduler processes an event of this time. */
+  beforeStep(at: number): void;
   /** Called after the scheduler has processed an event, before its effects are performed. */
   readonly observers: readonly ((event: Event, effects: readonly Effect[]) => void)[];
   /** Called when a kernel gets its session number in the scheduler, or is renamed. */
@@ -158,6 +160,7 @@ export class ControlPlane {
       userOf: (session) => table.userNumberOf(session),
       log,
       perform: (event, effects) => this.#perform(event, effects, log),
+      beforeStep: (at) => this.#witness?.beforeStep?.(at),
       onBroken: options.onBroken,
     });
     this.loop = loop;

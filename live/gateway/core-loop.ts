@@ -18,6 +18,8 @@ export interface CoreLoopOptions {
   userOf?: (session: number) => number | undefined;
   /** Called with each event that the scheduler has accepted, to perform its effects. */
   perform: (event: Event, effects: readonly Effect[]) => void;
+  /** Called before each event, while the scheduler still has its earlier state. */
+  beforeStep?: (at: number) => void;
   /**
    * Called when the scheduler or an effect has thrown. The scheduler's state may be inconsistent,
    * so the loop accepts no more events.
@@ -41,6 +43,7 @@ export class CoreLoop {
   readonly #clock: () => number;
   readonly #log: Logger;
   readonly #perform: CoreLoopOptions['perform'];
+  readonly #beforeStep: CoreLoopOptions['beforeStep'];
   readonly #onBroken: CoreLoopOptions['onBroken'];
   readonly #userOf: CoreLoopOptions['userOf'];
   readonly #inbox: Occurrence[] = [];
@@ -49,11 +52,12 @@ export class CoreLoop {
   #closed = false;
   #at = 0;
 
-  constructor({ core, clock, log, perform, onBroken, userOf }: CoreLoopOptions) {
+  constructor({ core, clock, log, perform, beforeStep, onBroken, userOf }: CoreLoopOptions) {
     this.core = core;
     // Record session owners in the journal only if the policy can use them.
     this.#userOf = knowsUsers(core.state) ? userOf : undefined;
     this.#perform = perform;
+    this.#beforeStep = beforeStep;
     this.#onBroken = onBroken;
     this.#clock = clock;
     this.#log = log;
@@ -99,6 +103,7 @@ export class CoreLoop {
   #step(event: Event): void {
     if (this.#userOf && (event.kind === 'session-opened' || event.kind === 'session-adopted'))
       event.user = this.#userOf(event.session);
+    this.#beforeStep?.(event.at);
     let effects: readonly Effect[];
     try {
       effects = this.core.step(event);

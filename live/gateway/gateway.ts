@@ -45,6 +45,7 @@ import { Disks } from './record/disks.ts';
 import { Journal } from './record/journal.ts';
 import { gatewayMetrics } from './record/metrics.ts';
 import { RunRecord } from './record/run-record.ts';
+import { siteMetrics } from './record/site-metrics.ts';
 import { UsageHistory } from './record/usage.ts';
 import { usageCounter } from './record/use-metrics.ts';
 import { firstFolders, type WorkspaceSettings } from './users/folders.ts';
@@ -289,6 +290,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   } catch (error) {
     await giveUp(error);
   }
+  siteMetrics(recording.registry, controlPlane, () => jobs!.list({ id: '', admin: true }));
   await links.open().catch(giveUp);
   options.leadership?.serves(links);
   let http: HttpServer | undefined;
@@ -595,6 +597,7 @@ function recordingOf(
     registry,
     removed,
     drained,
+    beforeStep: (at) => record.before(at),
     observers: [
       (event, effects) => {
         const host = event.kind === 'host-up' ? hosts.byNumber(event.host) : undefined;

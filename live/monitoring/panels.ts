@@ -1,4 +1,5 @@
 import type { Builder, Dataquery } from '@grafana/grafana-foundation-sdk/cog';
+import { StackingConfigBuilder, StackingMode } from '@grafana/grafana-foundation-sdk/common';
 import {
   DashboardBuilder,
   DashboardLinkBuilder,
@@ -47,6 +48,13 @@ export function graph({ title, description, unit = 'short' }: About, ...lines: L
     panel.withTarget(query.datasource(PROMETHEUS));
   }
   return panel.datasource(PROMETHEUS).fillOpacity(8).span(THIRD).height(HIGH);
+}
+
+/** A panel that draws the expressions as areas on top of each other. */
+export function stack(about: About, ...lines: Line[]) {
+  return graph(about, ...lines)
+    .stacking(new StackingConfigBuilder().mode(StackingMode.Normal))
+    .fillOpacity(60);
 }
 
 /** A panel that shows the current value of a PromQL expression as a single number. */

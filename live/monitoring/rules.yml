@@ -152,7 +152,7 @@ groups:
           summary: "A cell has waited for GPUs for {{ $value | humanizeDuration }}."
           runbook: >-
             `nbos hosts` shows whether all hosts are in use: enable those that are drained, or add some.
-            `nbos status` shows who holds GPUs. If this recurs, see the dashboard "why people wait".
+            `nbos status` shows who holds GPUs. If this recurs, see the dashboard "GPUs and people".
 
       - alert: NbosLoopLate
         expr: nbos_host_loop_late_seconds > 1

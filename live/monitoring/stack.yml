@@ -78,9 +78,6 @@ services:
       - {source: datasources, target: /etc/grafana/provisioning/datasources/nbos.yml}
       - {source: dashboards, target: /etc/grafana/provisioning/dashboards/nbos.yml}
       - {source: cluster, target: /var/lib/dashboards/cluster.json}
-      - {source: notebooks, target: /var/lib/dashboards/notebooks.json}
-      - {source: waits, target: /var/lib/dashboards/waits.json}
-      - {source: money, target: /var/lib/dashboards/money.json}
       - {source: health, target: /var/lib/dashboards/health.json}
     secrets: [grafana_password, tls.crt, tls.key]
 
@@ -106,9 +103,6 @@ configs:
   datasources: {file: grafana/datasources.yml}
   dashboards: {file: grafana/dashboards.yml}
   cluster: {file: dashboards/cluster.json}
-  notebooks: {file: dashboards/notebooks.json}
-  waits: {file: dashboards/waits.json}
-  money: {file: dashboards/money.json}
   health: {file: dashboards/health.json}
 
 secrets:

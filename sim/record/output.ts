@@ -1,6 +1,7 @@
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
+import { GpuSamples } from '../../core/record/gpu-rows.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import type { Oracle } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -49,10 +50,12 @@ export class Output {
     const cells = this.csv('cells.csv');
     const events = this.csv('events.csv');
     const rows = this.csv('timeline.csv');
-    this.streams = [cells, events, rows].filter((writer) => writer !== undefined);
+    const gpuRows = this.csv('gpus.csv');
+    const gpus = gpuRows && new GpuSamples((row) => gpuRows.row(row), traceEndMs);
+    this.streams = [cells, events, rows, gpuRows].filter((writer) => writer !== undefined);
     const timeline =
       rows && new Timeline(rows, config.timelineMs, oracle, traceEndMs, config.timelineRows);
-    return { cells, events, timeline };
+    return { cells, events, timeline, gpus };
   }
 
   /** Closes the streamed reports and writes the remaining ones. */

@@ -2,6 +2,7 @@ import type { Config } from '../../core/config/options.ts';
 import type { Effect, Fact } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../core/record/cell-row.ts';
+import { CellGpus, type GpuSamples } from '../../core/record/gpu-rows.ts';
 import {
   delayOf,
   type Execution,
@@ -24,6 +25,7 @@ export interface RecorderTargets {
   readonly cells?: CsvWriter | undefined;
   readonly events?: CsvWriter | undefined;
   readonly timeline?: Timeline | undefined;
+  readonly gpus?: GpuSamples | undefined;
   /** selects the sessions whose cells count in the cell statistics; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;
 }
@@ -93,6 +95,7 @@ export class Recorder implements Observer {
   private readonly config: Config;
   private readonly traceEndMs: number;
   private readonly targets: RecorderTargets;
+  private readonly cellGpus = new CellGpus();
   private readonly row: Field[] = [];
   /** the trace's job name for each cell */
   private readonly jobs: readonly string[] | undefined;
@@ -131,6 +134,7 @@ export class Recorder implements Observer {
       warmup: false,
       userId: '',
       jobId: '',
+      gpuIds: '',
     };
     this.jobs = targets.cells === undefined ? undefined : jobNames(trace);
   }
@@ -144,6 +148,7 @@ export class Recorder implements Observer {
     if (at > this.horizonMs) this.atHorizon ??= this.totalsAt(this.horizonMs);
     if (at > this.traceEndMs && this.atTraceEnd === undefined) this.noteTraceEnd();
     this.targets.timeline?.before(at, this.state);
+    if (this.state !== undefined) this.targets.gpus?.before(at, this.state);
   }
 
   private noteTraceEnd(): void {
@@ -168,6 +173,7 @@ export class Recorder implements Observer {
     if (this.lostState !== undefined) this.watchKernels(event, this.lostState);
     for (let i = 0; i < effects.length; i++) {
       const effect = effects[i]!;
+      if (this.targets.cells && this.state) this.cellGpus.note(effect, this.state);
       if (effect.kind === 'reply') {
         this.reply(effect.execution, effect.status, event.at);
       } else if (effect.kind === 'fact') {
@@ -215,6 +221,7 @@ export class Recorder implements Observer {
     this.atHorizon ??= this.totalsAt(this.horizonMs);
     this.atTraceEnd ??= this.totalsAt(this.traceEndMs);
     this.targets.timeline?.finish(this.state);
+    this.targets.gpus?.before(this.traceEndMs, this.state!);
   }
 
   /** A copy of the cluster's totals, with their time integrals advanced to `at`. */
@@ -302,6 +309,7 @@ export class Recorder implements Observer {
     facts.warmup = execution.submittedAt < this.config.warmupMs;
     facts.userId = trace.users[trace.sessions.user[execution.session]!]!;
     facts.jobId = this.jobs?.[index] ?? '';
+    facts.gpuIds = this.cellGpus.textOf(execution);
     cells.row(cellRow(this.row, execution, facts));
   }
 

@@ -91,11 +91,11 @@ test('from a published trace to reports, and why a cell waited', () =>
     const words = ['simulate', '--trace', 'native', '--policy', 'batch-fcfs', '--hosts', '2'];
     const table = await works([...words, '--out', 'run', '--events', '--check'], dir);
     assert.match(table, /^cells\s+6$/m);
-    const files = ['cells', 'events', 'hosts', 'sessions', 'summary', 'timeline'];
+    const files = ['cells', 'events', 'gpus', 'hosts', 'sessions', 'summary', 'timeline'];
     assert.equal(filesBelow(join(dir, 'run')), [
-      ...files.slice(0, 3).map((name) => `${name}.csv`),
+      ...files.slice(0, 4).map((name) => `${name}.csv`),
       'run.json',
-      ...files.slice(3).map((name) => `${name}.csv`),
+      ...files.slice(4).map((name) => `${name}.csv`),
     ]);
     const [header, ...rows] = readFileSync(join(dir, 'run', 'cells.csv'), 'utf8')
       .trimEnd()

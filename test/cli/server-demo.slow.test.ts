@@ -12,15 +12,15 @@ test('the manual has the figures and pictures of `npm start`; `npm run figure` d
   inFolder(async (dir) => {
     const { status, stdout: printed, stderr } = await ended(start(['demo', '--server'], dir));
     assert.is(status, 0, stderr);
-    const [capacity] = /a class of \d+ with NotebookOS, and of \d+ with plain sharing/.exec(
-      printed,
-    )!;
-    for (const page of ['README.md', 'docs/performance.md'])
-      assert.match(read(PROJECT_ROOT, page), capacity);
-    for (const users of [12, 20, 28]) {
-      const row = new RegExp(`^ *${users} .*`, 'm').exec(printed)![0].trim().split(/ {2,}/);
-      assert.match(read(PROJECT_ROOT, 'docs/performance.md'), `| ${row.join(' | ')} |`);
-    }
+    const [, result] = printed.split('\n');
+    assert.match(read(PROJECT_ROOT, 'README.md').replaceAll('**', ''), result!);
+    const rows = printed.split('\n').filter((line) => /\d \[[\d.]+, /.test(line));
+    assert.ok(rows.length > 10);
+    for (const row of rows)
+      assert.match(
+        read(PROJECT_ROOT, 'docs/performance.md'),
+        `| ${row.split(/ {2,}/).join(' | ')} |`,
+      );
     for (const file of [
       'people-errors.svg',
       'people-minutes.svg',
@@ -39,10 +39,11 @@ test("the page ends with a command that simulates the reader's server", () =>
     const flags =
       '--profile class --users 3 --gpus 1 --gpu-gb 16 --model-gb 9 --ram-gb 64 --gpu-load 80';
     const printed = works(['demo', ...flags.split(' '), '--days', '2'], dir);
-    assert.match(printed, 'With 9 GB models on 1 GPU of 16 GB, a server carries a class of');
+    assert.match(printed, 'on 1 GPU of 16 GB with 64 GB of RAM. We assume models of 9 GB.');
     const page = read(dir, 'results/server/report.html');
     assert.match(page, `npx nbos demo --server ${flags}</code></p></main>`);
-    for (const text of ['>limit: 1<', '>limit: 10<', 'only tie']) assert.match(page, text);
+    for (const text of ['one lesson for all', '2 GB models', 'without parking'])
+      assert.match(page, text);
     assert.match(page, /per user, [1-9]\d* out-of-memory error/);
     assert.is(read(dir, 'results/server/days.csv').trim().split('\n').length, 7);
   }));

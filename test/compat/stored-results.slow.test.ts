@@ -13,6 +13,9 @@ import { filesBelow } from '../cli/nbos.ts';
 import { dataFile, put, refuses as rejects, scratchFolder } from '../traces/scratch.ts';
 import { rowsIn } from './csv.ts';
 
+/** No release before 0.7.0 wrote gpus.csv. */
+const STORED_REPORTS = (Object.keys(REPORTS) as ReportName[]).filter((name) => name !== 'gpus.csv');
+
 const SCRATCH = scratchFolder();
 /**
  * The numbers that each release stored: the cells and GPU-hours of its run, and the bound GPU-hours
@@ -95,7 +98,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
 
   test(`${release}: every stored value of a run is read, and every present column`, async () => {
     const run = join(storedBy(release), 'run');
-    for (const report of Object.keys(REPORTS) as ReportName[]) {
+    for (const report of STORED_REPORTS) {
       const [table, stored] = [await readReport(run, report), rowsIn(join(run, report))];
       assert.ok(stored.length > 0, report);
       const texts = REPORTS[report].filter(({ kind }) => kind === 'text').map(({ name }) => name);
@@ -239,7 +242,7 @@ for (const release of ['9af94fa', 'accab8b4', '916ed3fd', '1d5c794e', '19b1e0f4'
     const cwd = storedBy(release);
     await nbos('simulate --trace trace --config config.json --events --out new/run', cwd);
     await nbos(COMPARE.replace('comparison', 'new/comparison --policies lcp'), cwd);
-    const reports = Object.keys(REPORTS).map((name) => `run/${name}`);
+    const reports = STORED_REPORTS.map((name) => `run/${name}`);
     for (const file of [...reports, 'comparison/results.csv', 'comparison/intervals.csv']) {
       const [then, now] = ['.', 'new'].map((at) => Object.keys(rowsIn(join(cwd, at, file))[0]!));
       assert.equal(now!.slice(0, then!.length), then, file);

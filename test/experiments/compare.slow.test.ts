@@ -214,7 +214,7 @@ test('a name means one unit in every file, and values are in that unit', async (
   const known = new Set([...columns, ...DEPRECATED_INTERVAL_COLUMNS].map(({ name }) => name));
   const files = readdirSync(out, { recursive: true, encoding: 'utf8' });
   const tables = files.filter((name) => /^(runs\/.*|results|intervals)\.csv$/.test(name));
-  assert.is(tables.length, 2 + 2 * 5);
+  assert.is(tables.length, 2 + 2 * 6);
   for (const name of tables)
     for (const column of rowsOf(join(out, name))[0]!)
       assert.ok(known.has(column) || WITHOUT_UNIT.has(column), `${name}: ${column}`);

@@ -194,7 +194,7 @@ test('the study of sharing judges its goals, and reports a miss', async () => {
   const spec = { synthesize: { profile: 'class', sessions: 2, hours: 2 } } as const;
   const matrices = study.matrices.map((each, at) => ({
     ...each,
-    traces: [{ label: `pair ${at}`, spec }],
+    traces: [{ label: at === 0 ? 'class-lesson' : `pair ${at}`, spec }],
   }));
   const { remarks } = await runExperiment(
     { ...study, matrices },
@@ -202,9 +202,9 @@ test('the study of sharing judges its goals, and reports a miss', async () => {
   );
   const text = remarks.join('\n');
   // Two people on four GPUs leave a scheduler nothing to gain.
-  assert.match(text, /2 times the people. Found: at least 2 against at least 2, MISSED/);
-  assert.match(text, /minutes lost \(pair 4, the driver cannot park\). Found: [\d.]+, met/);
-  assert.match(text, /^pair 5, the driver cannot park +1 +\d/m);
+  assert.match(text, /fewer minutes lost. Found: 0.00 errors a day against 0.00, .*, MISSED/);
+  assert.match(text, /minutes lost \(pair 2, the driver cannot park\). Found: [\d.]+, met/);
+  assert.match(text, /^pair 3, the driver cannot park +1 +\d/m);
 });
 
 test('every doubtful default is varied on both sides, and nothing else', () => {

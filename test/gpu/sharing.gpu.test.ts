@@ -47,6 +47,8 @@ onPretend(test, 'small models run at once, and the status shows their memory', a
     stdout,
     /^h1:0 +1.5 of 8.0 GB +admin .* 0.5 GB +running for .*\n.* 1.0 GB +idle for/m,
   );
+  const metrics = await (await lab.host.system.fetch('/metrics')).text();
+  assert.match(metrics, `nbos_gpu_memory_bytes{host="h1",gpu="0",state="idle"} ${2 ** 30}`);
   await stop();
   assert.equal(await statesOf(ann, bob), ['resident', 'resident']);
   assert.not.match(await lab.journal(), 'parked"');
@@ -61,6 +63,10 @@ onPretend(
     const cy = await lab.notebook();
     await cy.printed('%%gpus 0.4\nmodel = tiny.load(2500)');
     assert.is((await lab.kept(ann))?.state, 'parked');
+    const metrics = await (await lab.host.system.fetch('/metrics')).text();
+    assert.match(metrics, /^nbos_kernels_parked 1$/m);
+    assert.match(metrics, new RegExp(`^nbos_gpu_parked_bytes ${2_914 * 2 ** 20}$`, 'm'));
+    assert.match(metrics, /^nbos_parkings_total 1$/m);
     await bob.printed('tiny.step()');
     await ann.printed('tiny.step()');
     await lab.untilState(ann, 'resident');

@@ -67,6 +67,7 @@ test('no profile changes, because published results depend on them', () => {
     'lab-run-all': '4739207d3a51f797',
     'class-run-all': 'c71e05382e1d8cdd',
     'lab-mixed': 'c0659b06ee1991bb',
+    'class-lesson': '7f262094fff2c5de',
     'class-mixed': '37348d883feacda2',
   });
 });

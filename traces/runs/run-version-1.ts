@@ -25,6 +25,7 @@ export const COLUMNS_FROM_VERSION_1: Readonly<
     allocated_gpus: ['reserved_gpus', 'committed_gpus'],
     bound_gpus: ['committed_gpus'],
   },
+  'gpus.csv': {},
   'events.csv': {},
   'summary.csv': {
     trace_end_ms: ['horizon_ms'],

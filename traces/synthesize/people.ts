@@ -39,6 +39,8 @@ const MIXED_MODELS = [
 ] as const;
 const BEFORE_FIRST_CELL: Range = [MINUTE_MS, 5 * MINUTE_MS];
 const BREAK: Range = [20 * MINUTE_MS, 90 * MINUTE_MS];
+/** A student's pause is this many times the lesson's, drawn anew for each pause. */
+const PACE: readonly [min: number, max: number] = [0.5, 1.5];
 const TRAINING: Range = [HOUR_MS, 8 * HOUR_MS];
 const CLOSED_AFTER_MS = 10 * MINUTE_MS;
 const LEFT_OPEN_MS = 10 * HOUR_MS;
@@ -91,6 +93,8 @@ interface PeopleProfile {
   readonly work: Work;
   /** whether the trace gives each session its own GPU memory */
   readonly hasSizes: boolean;
+  /** set if everybody works through the same notebook, which `work` generates once a day */
+  readonly isLesson?: true;
 }
 
 export const PEOPLE_NAMES = [
@@ -100,6 +104,7 @@ export const PEOPLE_NAMES = [
   'class-run-all',
   'lab-mixed',
   'class-mixed',
+  'class-lesson',
 ] as const;
 
 export type PeopleName = (typeof PEOPLE_NAMES)[number];
@@ -112,6 +117,7 @@ const PEOPLE: Readonly<Record<PeopleName, PeopleProfile>> = {
   'class-run-all': { place: 'class', work: withRunAll, hasSizes: false },
   'lab-mixed': { place: 'lab', work: withRunAll, hasSizes: true },
   'class-mixed': { place: 'class', work: withRunAll, hasSizes: true },
+  'class-lesson': { place: 'class', work: withRunAll, hasSizes: false, isLesson: true },
 };
 
 export function isPeopleName(name: string): name is PeopleName {
@@ -136,7 +142,7 @@ interface Cell {
 /** Each visit has its own random stream, so more users or days leave the other visits unchanged. */
 export function synthesizePeople(request: PeopleRequest): Trace {
   const { profile, users, days, seed } = request;
-  const { place, hasSizes } = PEOPLE[profile];
+  const { place, hasSizes, isLesson } = PEOPLE[profile];
   const habits: Habits = HABITS[place];
   const builder = new TraceBuilder();
   for (let user = 1; user <= users; user++)
@@ -147,12 +153,15 @@ export function synthesizePeople(request: PeopleRequest): Trace {
       if (uniform() >= habits.attendance && (user > 1 || day > 1)) continue;
       const startMs = (day - 1) * DAY_MS + within(habits.arrival, uniform);
       const openMs = uniform() < habits.leftOpenShare ? LEFT_OPEN_MS : CLOSED_AFTER_MS;
-      const cells = cellsOfVisit(request, startMs, uniform);
+      const cells = isLesson
+        ? followLesson(request, day, startMs, uniform)
+        : cellsOfVisit(request, startMs, uniform);
       const endMs = endOf(cells) + openMs;
       const gpuMemoryMb = hasSizes ? drawModelMb(streamOf(seed, `model/${id}`)) : undefined;
+      const name = isLesson ? `student${user}` : `u${user}`;
       const session = builder.addSession({
-        id,
-        user: `u${user}`,
+        id: `${name}-${day}`,
+        user: name,
         startMs,
         endMs,
         shape: WITH_GPU,
@@ -174,6 +183,29 @@ function cellsOfVisit(request: PeopleRequest, startMs: number, uniform: Uniform)
   const cells = work(request, startMs + within(BEFORE_FIRST_CELL, uniform), leavesMs, uniform);
   if (trainingMs > 0)
     cells.push({ submitMs: endOf(cells) + MINUTE_MS, durationMs: trainingMs, shape: WITH_GPU });
+  return cells;
+}
+
+/** A student runs all cells of the day's lesson, with pauses of their own. */
+function followLesson(
+  request: PeopleRequest,
+  day: number,
+  startMs: number,
+  uniform: Uniform,
+): Cell[] {
+  const lesson = cellsOfVisit(request, 0, streamOf(request.seed, `lesson/${day}`));
+  const cells: Cell[] = [];
+  let endMs = startMs + within(BEFORE_FIRST_CELL, uniform);
+  let lessonMs = lesson[0]!.submitMs;
+  for (const cell of lesson) {
+    const pauseMs = cell.submitMs - lessonMs;
+    cells.push({
+      ...cell,
+      submitMs: endMs + within([PACE[0] * pauseMs, PACE[1] * pauseMs], uniform),
+    });
+    endMs = endOf(cells);
+    lessonMs = cell.submitMs + cell.durationMs;
+  }
   return cells;
 }
 

@@ -2,7 +2,6 @@ import * as Plot from '@observablehq/plot';
 import { backdrop, drawPanel, endMargin, type Point, seriesLine } from './document.ts';
 import { shortNumber } from './numbers.ts';
 import type { SeriesStyle } from './series-styles.ts';
-import { INK } from './theme.ts';
 
 /** One line of a line chart: its label, style and points. */
 export interface Series {
@@ -25,8 +24,6 @@ export interface LinesLayout {
   readonly y: Plot.ScaleOptions;
   readonly series: readonly Series[];
   readonly curve?: 'linear' | 'step-after';
-  /** a y value to mark with a dashed horizontal line, labelled as the limit */
-  readonly limit?: number | undefined;
 }
 
 /** Draws a line chart as SVG, with each series labelled at the right end of its line. */
@@ -38,10 +35,6 @@ export function linesPanel(layout: LinesLayout): string {
     ...points.at(-1)!,
   }));
   const numbers = ends.map(({ label, y }) => `${label} ${shortNumber(y)}`);
-  const limits = layout.limit === undefined ? [] : [layout.limit];
-  const right = Math.max(...ends.map(({ x }) => x));
-  for (const y of limits)
-    ends.push({ label: `limit: ${shortNumber(y)}`, style: { color: INK, dash: '' }, x: right, y });
   return drawPanel({
     title: layout.heading ? `${layout.title}: ${layout.heading}` : layout.title,
     words: `${layout.y.label} at the right end: ${numbers.join(', ')}.`,
@@ -60,7 +53,6 @@ export function linesPanel(layout: LinesLayout): string {
           marks: [
             ...backdrop('y'),
             Plot.ruleY([0]),
-            ...limits.map((y) => Plot.ruleY([y], { strokeDasharray: '4 3' })),
             ...series.flatMap((each) => marksOf(each, layout.curve)),
           ],
         },

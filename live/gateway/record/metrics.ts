@@ -16,6 +16,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { storeMetrics } from '../kernels/store-standing.ts';
 import type { KernelTable } from '../kernels/table.ts';
 import { collected, collectedBy } from './collected.ts';
+import { BYTES_PER_MB, gpuMetrics } from './gpu-metrics.ts';
 import { useMetrics } from './use-metrics.ts';
 import { waitMetrics } from './wait-metrics.ts';
 
@@ -65,7 +66,9 @@ export function gatewayMetrics(options: MetricsOptions) {
     help: 'Executor elections',
     registers,
   });
-  const observe = (_event: Event, effects: readonly Effect[]): void => {
+  const observeGpus = gpuMetrics(registry, options);
+  const observe = (event: Event, effects: readonly Effect[]): void => {
+    observeGpus(event, effects);
     for (const effect of effects) {
       if (effect.kind === 'execute') elections.inc();
       if (effect.kind !== 'reply') continue;
@@ -160,6 +163,12 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
     gauge(name, help, (host) => (host.vitals === undefined ? -1 : value(host.vitals)));
   gauge('failing', '1 for a host on which several kernels in a row failed to start', ({ number }) =>
     Number(failsToStart(loop.core.state.hosts[number]!)),
+  );
+  gauge('memory_bytes', 'RAM of the host', ({ memory }) => (memory?.totalMb ?? -1) * BYTES_PER_MB);
+  gauge(
+    'memory_available_bytes',
+    'RAM that is still available',
+    ({ memory }) => (memory?.availableMb ?? -1) * BYTES_PER_MB,
   );
   gauge('gpus', 'GPUs', ({ hello }) => hello?.gpus ?? 0);
   gauge('gpus_unfit', 'GPUs that failed or that another program uses', ({ unfit }) => unfit.size);

@@ -6,6 +6,7 @@ import type { Event } from '../../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../../core/record/cell-row.ts';
 import { REPORTS } from '../../../core/record/columns.ts';
 import { DEPRECATED_COLUMNS } from '../../../core/record/deprecated-columns.ts';
+import { CellGpus, GpuSamples } from '../../../core/record/gpu-rows.ts';
 import { hostRow } from '../../../core/record/host-row.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
 import { delayOf, type Execution, STEP } from '../../../core/state/execution.ts';
@@ -53,6 +54,9 @@ export class RunRecord {
   /** the directory of reports being written; undefined after a write error, or once finished */
   #run: RunFolder | undefined;
   #cells: CsvWriter | undefined;
+  #gpus: CsvWriter | undefined;
+  readonly #samples = new GpuSamples((row) => this.#gpus?.row(row), 0);
+  readonly #cellGpus = new CellGpus();
   readonly #row: Field[] = [];
   readonly #sessions = new Map<number, SessionSums>();
 
@@ -61,6 +65,7 @@ export class RunRecord {
     this.#attempt(() => {
       this.#run = RunFolder.create(join(options.folder, UNFINISHED), { replace: true });
       this.#cells = this.#run.csv('cells.csv');
+      this.#gpus = this.#run.csv('gpus.csv');
     });
   }
 
@@ -73,7 +78,13 @@ export class RunRecord {
       this.#run?.abort();
       this.#run = undefined;
       this.#cells = undefined;
+      this.#gpus = undefined;
     }
+  }
+
+  /** Call it before the scheduler's step at the time `at`. */
+  before(at: number): void {
+    this.#attempt(() => this.#samples.before(at, this.#options.loop.core.state));
   }
 
   named(session: number, id: string, user: string): void {
@@ -107,8 +118,10 @@ export class RunRecord {
       const session = this.#sessions.get(event.session);
       if (session !== undefined) session.closedAt = event.at;
     }
-    for (const effect of effects)
+    for (const effect of effects) {
+      this.#cellGpus.note(effect, this.#options.loop.core.state);
       if (effect.kind === 'reply') this.#replied(effect.execution, effect.status);
+    }
   }
 
   #replied(execution: Readonly<Execution>, status: CellFacts['status']): void {
@@ -128,7 +141,8 @@ export class RunRecord {
       session.tctSum += tctOf(execution);
     }
     const names = { sessionId: session.id, userId: session.user, jobId: '' };
-    const facts = { ...names, durationMs: runMs, ...need, status, warmup: false };
+    const gpuIds = this.#cellGpus.textOf(execution);
+    const facts = { ...names, gpuIds, durationMs: runMs, ...need, status, warmup: false };
     this.#attempt(() => this.#cells?.row(cellRow(this.#row, execution, facts)));
   }
 
@@ -141,6 +155,10 @@ export class RunRecord {
     try {
       this.#cells!.close();
       this.#cells = undefined;
+      this.#samples.before(loop.now() - 1, loop.core.state);
+      this.#samples.take(loop.now(), loop.core.state);
+      this.#gpus!.close();
+      this.#gpus = undefined;
       this.#writeSessions(run.csv('sessions.csv'));
       this.#writeHosts(run.csv('hosts.csv'));
       await copyJournal(journal, run.file(JOURNAL_FILE));
@@ -150,7 +168,7 @@ export class RunRecord {
         live: true,
         config: loop.core.state.config,
         epochMs: loop.epochMs,
-        reports: ['cells.csv', 'sessions.csv', 'hosts.csv'],
+        reports: ['cells.csv', 'sessions.csv', 'hosts.csv', 'gpus.csv'],
       });
       rmSync(join(folder, 'run'), { recursive: true, force: true });
       renameSync(run.path, join(folder, 'run'));

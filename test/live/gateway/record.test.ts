@@ -225,6 +225,10 @@ test('the run has the columns of a simulated one', async () => {
   assert.equal(Array.from(sessions.numbers('completed')), [4]);
   const hosts = await readReport(join(folder, 'run'), 'hosts.csv');
   assert.ok(Array.from(hosts.texts('end')).includes('lost'));
+  assert.match(cells.texts('gpu_ids')[0]!, /^\d$/);
+  const gpus = await readReport(join(folder, 'run'), 'gpus.csv');
+  assert.ok(gpus.numbers('gpu').includes(0));
+  assert.is(gpus.numbers('host').at(-1), -1);
 });
 
 test('metrics count cells by outcome, delays, hosts and turns of the loop', async () => {

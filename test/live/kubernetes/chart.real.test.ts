@@ -218,7 +218,7 @@ testWithPart(test, missingTools, 'alerts and dashboards come with the monitoring
   const down = 'absent(up{job="nbos", namespace="default", service="nbos"} == 1)';
   assert.is((rules.spec.groups[0]!.rules[0] as { expr: string }).expr, down);
   const boards = Object.values(ofKind('ConfigMap')!.data!).map((text) => JSON.parse(text).uid);
-  assert.ok(boards.includes('nbos-cluster') && boards.length >= 5);
+  assert.equal(boards.sort(), ['nbos-cluster', 'nbos-health']);
 });
 
 testWithPart(

@@ -17,6 +17,13 @@ const COLUMNS = 24;
 const UNSEEN: Record<string, string> = {
   nbos_websocket_invalid_total: 'counts broken clients: for those who look for one',
   nbos_websocket_dropped_total: 'the same',
+  nbos_elections_total: 'one for each start of a cell',
+  nbos_price_per_hour: 'also prices the servers that a lab owns',
+  nbos_gpus_asked: 'counts whole GPUs, where the panels show memory',
+  nbos_user_gpus_asked: 'the same',
+  nbos_user_gpus_committed: 'the same',
+  nbos_host_gpus: 'the same',
+  nbos_host_gpus_committed: 'the same',
 };
 
 test('the committed dashboards are those of the code; `npm run dashboards` writes them', () => {
@@ -55,10 +62,7 @@ testWithPart(test, missingKernel, 'every metric of the gateway has a panel', asy
     .join('\n');
   const isShown = (name: string): boolean => new RegExp(`\\b${name}(_bucket)?\\b`).test(shown);
   assert.ok(names.length > 30);
-  assert.equal(
-    names.filter((name) => !isShown(name)),
-    Object.keys(UNSEEN),
-  );
+  assert.equal(names.filter((name) => !isShown(name)).sort(), Object.keys(UNSEEN).sort());
 });
 
 test("Loki's own grammar knows the expressions of log panels", () => {

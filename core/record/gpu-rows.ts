@@ -1,0 +1,81 @@
+import type { Effect } from '../effects.ts';
+import { clusterUsage, type Holder, memoryByState, sumMb } from '../gpus/usage.ts';
+import { devicesIn } from '../state/gpu.ts';
+import { devicesOf } from '../state/host.ts';
+import type { State } from '../state/state.ts';
+import type { Field } from './cell-row.ts';
+
+/** Samples get rarer where a run would need many more rows than this. */
+const MAX_ROWS = 50_000;
+/** Runs on whole GPUs are fast, and timeline.csv says most about them, so they get fewer rows. */
+const MAX_ROWS_OF_WHOLE_GPUS = 5_000;
+
+/** Samples the usage of the GPUs for gpus.csv, in a simulated or live run. */
+export class GpuSamples {
+  readonly #write: (row: Field[]) => void;
+  readonly #endMs: number;
+  #next = 0;
+  #errors = 0;
+
+  /** `endMs` is the expected length of the run, or 0 if it is unknown. */
+  constructor(write: (row: Field[]) => void, endMs: number) {
+    this.#write = write;
+    this.#endMs = endMs;
+  }
+
+  /** Takes the samples that are due up to `at`. Call it before the scheduler's step at that time. */
+  before(at: number, state: State): void {
+    const { timelineMs } = state.config;
+    const maxRows = state.sharesGpus ? MAX_ROWS : MAX_ROWS_OF_WHOLE_GPUS;
+    while (this.#next <= at) {
+      const rows = this.take(this.#next, state);
+      const minMs = (rows * Math.max(this.#endMs, this.#next)) / maxRows;
+      this.#next += timelineMs * Math.max(1, Math.ceil(minMs / timelineMs));
+    }
+  }
+
+  /** Takes one sample, and returns the number of its rows. */
+  take(at: number, state: State): number {
+    const { gpus, parked, waiting } = clusterUsage(state, at);
+    for (const usage of gpus) {
+      const { host, gpu, totalMb, holders } = usage;
+      const mb = memoryByState(usage);
+      const running = holders.filter((each) => each.state === 'running');
+      const parkedMb = sumMb(parked.filter((each) => each.host === host && each.gpu === gpu));
+      const memory = [mb.running, mb.idle, mb.waiting, mb.outside, mb.reserved, mb.free, parkedMb];
+      const work = [loadOf(state, running), running.length];
+      this.#write([at, host, gpu, totalMb, ...memory, 0, ...work, 0, 0]);
+    }
+    const errors = state.totals.oomErrors - this.#errors;
+    this.#errors += errors;
+    this.#write([at, -1, -1, 0, 0, 0, 0, 0, 0, 0, 0, sumMb(waiting), 0, 0, waiting.length, errors]);
+    return gpus.length + 1;
+  }
+}
+
+/** The summed load of running cells; null while that of any is not measured. */
+function loadOf({ sessions }: State, running: readonly Holder[]): number | null {
+  const loads = running.map(({ session }) => sessions[session]!.gpuUse?.load ?? Number.NaN);
+  const sum = loads.reduce((all, each) => all + each, 0);
+  return Number.isNaN(sum) ? null : sum;
+}
+
+/** Remembers the GPUs of each cell for cells.csv, because the scheduler forgets them before the reply. */
+export class CellGpus {
+  /** by slot: the execution that last started there, and the bit set of its GPUs */
+  readonly #ids: number[] = [];
+  readonly #devices: number[] = [];
+
+  /** Call it for every effect, before the scheduler's next step. */
+  note(effect: Effect, { executions }: State): void {
+    if (effect.kind !== 'execute' && effect.kind !== 'resume-execution') return;
+    const cell = executions.slots[effect.execution]!;
+    this.#ids[cell.slot] = cell.id;
+    this.#devices[cell.slot] = devicesOf(cell);
+  }
+
+  /** The value of the column `gpu_ids`. */
+  textOf({ slot, id }: { readonly slot: number; readonly id: number }): string {
+    return this.#ids[slot] === id ? devicesIn(this.#devices[slot]!).join(' ') : '';
+  }
+}

@@ -1,0 +1,57 @@
+import type { PartialConfig } from '../../core/config/options.ts';
+import type { Summary } from '../../sim/record/summary.ts';
+import type { PeopleName } from '../../traces/synthesize/people.ts';
+import { CULLING, LESSON, OURS, PLAIN, type Server } from './one-server.ts';
+
+/** What `nbos demo --server` simulates: the reader's server, and changes of one thing each. */
+
+export interface DemoServer extends Server {
+  readonly profile: PeopleName;
+}
+
+export interface Variant {
+  /** `given`: the reader's server. `people`: more or fewer people. `range`: another assumption. */
+  readonly kind: 'given' | 'people' | 'range';
+  readonly label: string;
+  readonly server: DemoServer;
+  /** options that only NotebookOS reads, so that plain sharing need not be simulated again */
+  readonly config?: PartialConfig;
+  readonly policies: readonly string[];
+}
+
+/** The simulated days of one variant under one policy. */
+export interface Outcome {
+  readonly variant: Variant;
+  readonly policy: string;
+  readonly days: readonly { readonly seed: number; readonly summary: Summary }[];
+}
+
+export const DEMO_POLICIES = [OURS, PLAIN, CULLING] as const;
+/** The other sizes of the group, as multiples of `--users`. */
+const PEOPLE_FACTORS = [0.5, 0.75, 1.25];
+const MODELS_GB = [2, 5, 10];
+
+export function variantsOf(server: DemoServer): Variant[] {
+  const { profile, users, modelGb, gpuGb } = server;
+  const other = (kind: Variant['kind'], label: string, change: Partial<DemoServer>): Variant => {
+    return { kind, label, server: { ...server, ...change }, policies: [OURS, PLAIN] };
+  };
+  const without = (label: string, config: PartialConfig): Variant => {
+    return { kind: 'range', label, server, config, policies: [OURS] };
+  };
+  const sizes = new Set(PEOPLE_FACTORS.map((factor) => Math.ceil(factor * users)));
+  const models = profile.endsWith('-mixed') ? [] : MODELS_GB;
+  return [
+    { kind: 'given', label: 'as above', server, policies: DEMO_POLICIES },
+    ...[...sizes]
+      .filter((size) => size !== users)
+      .map((size) => other('people', String(size), { users: size })),
+    profile === LESSON
+      ? other('range', 'separate notebooks', { profile: 'class-run-all' })
+      : other('range', 'one lesson for all', { profile: LESSON }),
+    ...models
+      .filter((gb) => gb !== modelGb && gb <= gpuGb)
+      .map((gb) => other('range', `${gb} GB models`, { modelGb: gb })),
+    without('without parking', { parking: false }),
+  ];
+}

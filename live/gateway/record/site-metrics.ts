@@ -1,0 +1,41 @@
+import type { Registry } from 'prom-client';
+import type { ControlPlane } from '../control-plane.ts';
+import { collected, collectedBy } from './collected.ts';
+
+const JOB_STATES = ['waiting', 'running', 'suspended'];
+const RENTAL_STATES = ['starting', 'running', 'releasing'];
+
+/** Registers the metrics of unfinished jobs and of rented machines. */
+export function siteMetrics(
+  registry: Registry,
+  { hosts, provisioning, loop }: ControlPlane,
+  jobs: () => readonly { state: string }[],
+): void {
+  collectedBy(registry, 'state', ['nbos_jobs', 'Unfinished jobs and terminals'], () =>
+    countsOf(JOB_STATES, jobs()),
+  );
+  const rentals = () =>
+    hosts.all().flatMap(({ id, number }) => {
+      const rental = provisioning.rentals?.get(id);
+      return rental === undefined || rental.state === 'released' ? [] : [{ ...rental, number }];
+    });
+  collectedBy(registry, 'state', ['nbos_rented_machines', 'Machines that the site pays for'], () =>
+    countsOf(RENTAL_STATES, rentals()),
+  );
+  const priceOf = ({ type, number }: { type?: string | undefined; number: number }): number => {
+    const { hostTypes, hosts: used } = loop.core.state;
+    const named = hostTypes.find(({ name }) => name === type);
+    return (named ?? hostTypes[used[number]?.type ?? 0]!).pricePerHour;
+  };
+  collected(registry, [
+    [
+      'nbos_rented_price_per_hour',
+      'Hourly price of the rented machines, by hostTypes or hostPricePerHour',
+      () => rentals().reduce((sum, rental) => sum + priceOf(rental), 0),
+    ],
+  ]);
+}
+
+function countsOf(states: readonly string[], all: readonly { state: string }[]) {
+  return states.map((state) => [state, all.filter((each) => each.state === state).length] as const);
+}
