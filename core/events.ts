@@ -54,6 +54,7 @@ export type Event =
   | ExecutionParked
   | SuspensionRefused
   | ExecutionResumed
+  | MemoryAwaited
   | CellInterrupted
   | CellPrompted
   | UserShared
@@ -569,6 +570,18 @@ export interface ExecutionResumed {
   execution: number;
   ticket: number;
   cards?: GpuWork | undefined;
+}
+/**
+ * An allocation of a cell on a shared GPU has failed, and idle neighbours cannot free enough. The
+ * cell waits in the queue, with the memory that it has, until it is resumed.
+ */
+export interface MemoryAwaited {
+  kind: 'memory-awaited';
+  at: number;
+  execution: number;
+  ticket: number;
+  /** what the process needs on its GPU, with what it holds; 0 if the allocation has given up */
+  neededMb: number;
 }
 /** The user has interrupted the session's cell. A suspended cell needs its GPUs back to stop. */
 export interface CellInterrupted {

@@ -3,7 +3,7 @@ import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells
 import { exhausted, failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
 import { setQuota } from './cells/quota.ts';
 import { cancel, submit } from './cells/submit.ts';
-import { hurry, parked, resumed, suspensionRefused } from './cells/suspension.ts';
+import { awaitMemory, hurry, parked, resumed, suspensionRefused } from './cells/suspension.ts';
 import type { Config } from './config/options.ts';
 import type { Effect } from './effects.ts';
 import { NbosError } from './errors.ts';
@@ -157,6 +157,7 @@ const HANDLERS: Handlers = {
   'suspension-refused': (state, event) => suspensionRefused(state, event),
   'execution-resumed': (state, event) => resumed(state, event),
   'cell-interrupted': (state, { session }) => hurry(state, session),
+  'memory-awaited': (state, event) => awaitMemory(state, event),
   'cell-prompted': (state, event) => setPrompt(state, event),
   'user-shared': (state, event) => setShare(state, event),
   'batch-ended': () => undefined,

@@ -131,6 +131,7 @@ export class GpuCosts {
   resumeMs(run: Run, plan: GpuPlan | undefined, now: number): number {
     const { unparkMs, unparkGbPerS } = this.#config;
     const clearMs = plan === undefined ? 0 : this.clearMs(run.session, plan, now);
+    if (run.isQueued && plan?.start !== 'restored') return Math.round(clearMs);
     return Math.round(clearMs + unparkMs + this.runningMb(run) / unparkGbPerS);
   }
 

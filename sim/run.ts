@@ -46,6 +46,8 @@ export interface Run {
   hasCleared: boolean;
   /** how long its code has waited for the memory of a neighbour's short cell */
   roomWaitMs: number;
+  /** true from when its code is queued for memory until it has all of `needMb` */
+  isQueued: boolean;
   /** the run time that neighbours had added by `rateSince` */
   slowedMs: number;
   rateSince: number;
@@ -93,6 +95,7 @@ export function newRun(execution: number): Run {
     needMb: 0,
     hasCleared: false,
     roomWaitMs: 0,
+    isQueued: false,
     slowedMs: 0,
     rateSince: 0,
     endAt: 0,

@@ -1,6 +1,12 @@
-import { type Handover, planHandover } from '../core/allocation/handover.ts';
+import {
+  type GpuHost,
+  type Handover,
+  isWorthQueuing,
+  planHandover,
+  type Step,
+} from '../core/allocation/handover.ts';
 import { gpuHostOf } from '../core/allocation/host-view.ts';
-import { contextMbOf, occupiedMb, occupies } from '../core/gpus/booking.ts';
+import { contextMbOf, occupiedMb, occupies, RESERVE_MB } from '../core/gpus/booking.ts';
 import { processWith } from '../core/gpus/processes.ts';
 import { hasCuda, processIn, type TrackedProcess } from '../core/state/gpu.ts';
 import { MAX_DEVICES } from '../core/state/host.ts';
@@ -126,8 +132,43 @@ export class SharedGpus {
     return mb;
   }
 
+  /** What a run that does not fit holds once it has taken all free memory; 0 without a context. */
+  grownMb(run: Run): number {
+    const mb = Math.max(this.#heldMb(run), this.roomMb(run));
+    return mb < this.#state.config.gpuContextMb ? 0 : mb;
+  }
+
   /** The steps by which idle neighbours make room for `needMb`, or for as much as they can. */
   planRoom(run: Run, needMb: number): Omit<Handover<TrackedProcess>, 'blockers'> {
+    const own = processIn(this.#state.hosts[run.host]!, run.container);
+    if (own === undefined) return { steps: [], isShort: true };
+    const claim = { needMb, spareMb: 0 };
+    const { steps, isShort } = planHandover(this.#hostOf(run), own, [run.sharedGpu], claim);
+    return { steps: steps.filter(({ of }) => of !== own), isShort };
+  }
+
+  /** The steps by which idle neighbours keep the reserve free beside the run. None is ended. */
+  planReserve(run: Run): readonly Step<TrackedProcess>[] {
+    const own = processIn(this.#state.hosts[run.host]!, run.container);
+    const spareMb = this.peakMb(run) + RESERVE_MB;
+    if (own === undefined || run.needMb === 0 || spareMb <= this.roomMb(run)) return [];
+    const host = this.#hostOf(run);
+    const processes = host.processes.map((each) =>
+      each.isBusy && each !== own ? processWith(each, { canPark: false }) : each,
+    );
+    const claim = { needMb: 0, spareMb };
+    const { steps } = planHandover({ ...host, processes }, own, [run.sharedGpu], claim);
+    return steps.filter(({ of }) => of !== own);
+  }
+
+  isWorthQueuing(run: Run): boolean {
+    const own = processIn(this.#state.hosts[run.host]!, run.container);
+    const { sharedGpu, needMb, isQueued } = run;
+    return own !== undefined && isWorthQueuing(this.#hostOf(run), own, sharedGpu, needMb, isQueued);
+  }
+
+  /** The run's host as its agent sees it, with the present size of the running cells. */
+  #hostOf(run: Run): GpuHost<TrackedProcess> {
     const host = this.#state.hosts[run.host]!;
     const running = [...this.runsBeside(run)];
     const processes = host.processes.map((each) => {
@@ -136,16 +177,7 @@ export class SharedGpus {
         ? each
         : processWith(each, { keptMb: Math.max(each.keptMb, theirs.needMb) });
     });
-    const own = processIn(host, run.container);
-    if (own === undefined) return { steps: [], isShort: true };
-    const claim = { needMb, spareMb: 0 };
-    const { steps, isShort } = planHandover(
-      gpuHostOf(this.#state, host, processes),
-      own,
-      [run.sharedGpu],
-      claim,
-    );
-    return { steps: steps.filter(({ of }) => of !== own), isShort };
+    return gpuHostOf(this.#state, host, processes);
   }
 
   /** Observes the run's memory, and returns the highest that its session has shown so far. */

@@ -15,6 +15,8 @@ import type { SharedGpus } from './shared-gpus.ts';
 /** A host reports a running cell's memory this long after the cell's code has begun. */
 const OBSERVE_MS = 2_000;
 const ROOM_POLL_MS = 500;
+/** A host learns only the size of the allocation that has failed, not what the cell will need. */
+const ALLOCATION_MB = 256;
 
 interface Parts {
   readonly state: State;
@@ -47,6 +49,12 @@ export class SharedRuns {
     run.load = this.#parts.habits.load(run);
     run.needMb = this.#parts.gpus.needMb(run);
     run.hasCleared = false;
+    run.isQueued = false;
+  }
+
+  get #asksForRoom(): boolean {
+    const { memory, config } = this.#parts.state;
+    return memory.asksForRoom && config.askForRoom === 1;
   }
 
   /** Leaves the run's end open until its code starts or resumes, at `rateSince`. */
@@ -65,55 +73,88 @@ export class SharedRuns {
 
   /** Returns the host's reports on the processes that had to give way for the cell's memory. */
   codeStarted(run: Run, now: number): Event[] {
-    const { gpus, habits, state } = this.#parts;
+    const { gpus, habits } = this.#parts;
     // A policy has suspended the cell while its model loaded.
     if (run.endAt <= now) return [];
-    const isResumed = run.doneMs > 0 || now > run.startAt;
+    const isResumed = !run.isQueued && (run.doneMs > 0 || now > run.startAt);
     if (!isResumed && !gpus.fits(run)) return this.#askForRoom(run, now);
     if (!isResumed && habits.isOversized(run)) {
       // Idle neighbours give way even for an oversized batch, because a host cannot tell that the
       // last of its many allocations will fail.
-      const steps =
-        state.memory.asksForRoom && !run.hasCleared ? gpus.planRoom(run, Infinity).steps : [];
+      const steps = this.#asksForRoom && !run.hasCleared ? gpus.planRoom(run, Infinity).steps : [];
       run.hasCleared = true;
       if (steps.length > 0) return this.#giveWay(run, steps, now);
       run.needMb = Math.max(run.needMb, gpus.roomMb(run));
       this.#debts.ranOutOfMemory(run.session);
     }
+    run.isQueued = false;
     gpus.runsBeside(run).add(run);
     this.#setSpeeds(run, now);
     if (run.needMb > 0 && run.endAt > now + OBSERVE_MS)
       this.#push(now + OBSERVE_MS, KIND.observed, run);
-    return [];
+    const steps = this.#parts.state.memory.asksForRoom ? gpus.planReserve(run) : [];
+    if (steps.length === 0) return [];
+    this.#clearMs(run, steps, now);
+    return [this.#reportOn(run, now), ...this.#reportsOn(run, steps, now)];
   }
 
-  /** As a host does for a failed allocation: idle neighbours give way, or a short cell ends. */
+  /**
+   * As a host does for a failed allocation: idle neighbours give way, a short cell ends, or the
+   * cell waits for its turn.
+   */
   #askForRoom(run: Run, now: number): Event[] {
     const { gpus, state } = this.#parts;
-    const plan = state.memory.asksForRoom ? gpus.planRoom(run, run.needMb) : undefined;
-    if (plan?.steps.length && !plan.isShort) return this.#giveWay(run, plan.steps, now);
-    const mayWait =
-      state.memory.asksForRoom &&
-      run.roomWaitMs < SHORT_CELL_MS &&
-      [...gpus.runsBeside(run)].some(({ startAt }) => now - startAt < SHORT_CELL_MS);
-    if (mayWait) {
-      run.roomWaitMs += ROOM_POLL_MS;
-      this.#delay(run, ROOM_POLL_MS);
-    } else {
-      run.endAt = now;
-      this.#push(now + state.config.oomRetryMs, KIND.exhausted, run);
+    if (this.#asksForRoom) {
+      const { steps, isShort } = gpus.planRoom(run, run.needMb);
+      const mayQueue = isShort && state.isFairShare && gpus.isWorthQueuing(run);
+      // A cell that lacks more than idle neighbours have takes theirs first, block by block.
+      if (steps.length > 0 && (!isShort || mayQueue)) return this.#giveWay(run, steps, now);
+      const isShortCell = ({ startAt }: Run): boolean => now - startAt < SHORT_CELL_MS;
+      // A host needs some time to find that a turn has not brought enough memory.
+      const pauses = run.isQueued
+        ? mayQueue && run.roomWaitMs === 0
+        : run.roomWaitMs < SHORT_CELL_MS && [...gpus.runsBeside(run)].some(isShortCell);
+      if (pauses) {
+        run.roomWaitMs += ROOM_POLL_MS;
+        this.#delay(run, ROOM_POLL_MS, now);
+        return [];
+      }
+      if (mayQueue) return this.#queue(run, now);
     }
+    run.endAt = now;
+    this.#push(now + state.config.oomRetryMs, KIND.exhausted, run);
     return [];
   }
 
+  /** The cell has taken all free memory by now, and holds it while it waits. */
+  #queue(run: Run, at: number): Event[] {
+    const { execution, ticket } = run;
+    const heldMb = this.#parts.gpus.grownMb(run);
+    const neededMb = Math.min(run.needMb, heldMb + ALLOCATION_MB);
+    const awaited = { kind: 'memory-awaited', at, execution, ticket, neededMb } as const;
+    run.isQueued = true;
+    return heldMb === 0 ? [awaited] : [this.#reportOn(run, at, heldMb), awaited];
+  }
+
+  /** The run waits while its neighbours take the steps. */
   #giveWay(run: Run, steps: readonly Step<TrackedProcess>[], at: number): Event[] {
-    const plan = {
-      start: 'kept',
-      steps: steps.map(({ kind, of }) => ({ kind, of: of.session })),
-    } as const;
-    this.#delay(run, Math.round(this.#parts.costs.clearMs(run.session, plan, at)));
+    const { gpus } = this.#parts;
+    this.#delay(run, this.#clearMs(run, steps, at), at);
+    const grownMb = gpus.planRoom(run, run.needMb).isShort ? gpus.grownMb(run) : undefined;
+    const own = grownMb === 0 ? [] : [this.#reportOn(run, at, grownMb)];
+    return [...own, ...this.#reportsOn(run, steps, at)];
+  }
+
+  /** Begins the steps, and returns how long they take. */
+  #clearMs({ session }: Run, steps: readonly Step<TrackedProcess>[], at: number): number {
+    const bySession = steps.map(({ kind, of }) => ({ kind, of: of.session }));
+    return Math.round(this.#parts.costs.clearMs(session, { start: 'kept', steps: bySession }, at));
+  }
+
+  /** The host's reports on the processes that have taken the steps for the run. */
+  #reportsOn(run: Run, steps: readonly Step<TrackedProcess>[], at: number): Event[] {
     const work = { process: 'kept' as const, parkings: 0, restarts: 0, ...run.cards };
-    const reports = [this.#reportOn(run, at)];
+    const reports: Event[] = [];
     for (const { kind, of } of steps) {
       if (kind === 'park') work.parkings++;
       else if (kind === 'end') work.restarts++;
@@ -129,11 +170,11 @@ export class SharedRuns {
     return reports;
   }
 
-  #delay(run: Run, ms: number): void {
+  #delay(run: Run, ms: number, now: number): void {
     run.deviceLoadMs += ms;
     run.startAt += ms;
-    run.rateSince = run.startAt;
-    this.#push(run.startAt, KIND.codeStarted, run);
+    run.rateSince = now + ms;
+    this.#push(run.rateSince, KIND.codeStarted, run);
   }
 
   /** Takes the run off its GPU, so that its neighbours speed up. */
@@ -162,12 +203,12 @@ export class SharedRuns {
     return this.#parts.gpus.runsBeside(run).has(run) ? this.#reportOn(run, at) : undefined;
   }
 
-  #reportOn(run: Run, at: number): Event {
+  #reportOn(run: Run, at: number, keptMb = this.#parts.gpus.peakMb(run)): Event {
     const { gpus, costs, habits } = this.#parts;
     const kept = {
       state: 'resident',
       cards: [run.sharedGpu],
-      keptMb: gpus.peakMb(run),
+      keptMb,
       peakMb: gpus.observe(run),
       load: run.load,
       isInChildren: habits.runsScripts(run.session) || undefined,

@@ -32,7 +32,7 @@ test('every error code is thrown', () => {
 // words such as 'draining' and 'prewarmed' also name states.
 test('every reason is given to some cell', () => {
   const given = (code: string): string =>
-    `(\\b(noteReason|reject|giveUp)\\([^;]*|\\breason(:| =) )'${code}'`;
+    `(\\b(noteReason|reject|giveUp|awaitTurn)\\([^;]*|\\breason(:| =) )'${code}'`;
   assert.equal(unused(REASONS, 'core/reasons.ts', given), []);
 });
 

@@ -154,6 +154,8 @@ function eventOf(core: Core, command: string): Event {
       const usedMb = usedMbOf(core.state, processOf(core, id));
       return { kind: 'execution-parked', ...ticketed(), usedMb };
     }
+    case 'awaits':
+      return { kind: 'memory-awaited', ...ticketed(), neededMb: Number(second) };
     case 'refused':
       return { kind: 'suspension-refused', ...ticketed(), why: second as 'busy' };
     case 'resumed':

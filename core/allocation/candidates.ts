@@ -1,3 +1,4 @@
+import { withMarginMb } from '../gpus/booking.ts';
 import { blocksDrain } from '../gpus/own-gpu.ts';
 import { isOffGpu, newProcess } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
@@ -74,10 +75,12 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
   }
   const rules = state.memory;
   const use = gpuUseOf(session);
-  const largestMb = candidates.reduce((max, each) => Math.max(max, sizeMb(each)), 0);
-  const wantsLargest = rules.wantsLargest(state, use, cell);
-  const minMb = wantsLargest ? largestMb : Math.min(rules.sizeMb(use), largestMb);
-  return candidates.filter((each) => sizeMb(each) >= minMb);
+  const largestMb = candidates.reduce((max, each) => Math.max(max, usableMb(each)), 0);
+  // GPUs of one model differ a little in what the driver and a display keep of them.
+  if (rules.wantsLargest(state, use, cell))
+    return candidates.filter((each) => withMarginMb(usableMb(each)) >= largestMb);
+  const minMb = Math.min(rules.sizeMb(use), largestMb);
+  return candidates.filter((each) => usableMb(each) >= minMb);
 }
 
 /** The memory that the cell gets if it starts there. */
@@ -91,6 +94,10 @@ export function claimOf(
 
 export function sizeMb({ host, gpu }: Candidate): number {
   return host.gpus[gpu]!.memoryMb;
+}
+
+function usableMb(candidate: Candidate): number {
+  return sizeMb(candidate) - candidate.host.gpus[candidate.gpu]!.outsideMb;
 }
 
 /** Whether the cell may join the GPU: no cell has all of it, and none has reserved it. */

@@ -1,4 +1,4 @@
-import { contextMbOf, occupiedMb, occupies, roomMb } from '../gpus/booking.ts';
+import { contextMbOf, occupiedMb, occupies, roomMb, UNUSABLE_MB } from '../gpus/booking.ts';
 import { shared } from '../policies/shared.ts';
 import {
   type Demand,
@@ -61,7 +61,9 @@ function demandOf(
   // A resident process never waits for idle ones, because two could wait for each other.
   if (occupies(own, gpu)) return { wantedMb, neededMb: needMb || -Infinity, minMb: -Infinity };
   const minMb = own.state === 'parked' ? own.keptMb : Math.max(needMb, contextMbOf(gpus[gpu]!));
-  return { wantedMb: Math.max(wantedMb, minMb), neededMb: Math.max(needMb, minMb), minMb };
+  // A restore cannot ask for more room, and destroys the process if it finds too little.
+  const neededMb = Math.max(needMb, minMb + (own.state === 'parked' ? UNUSABLE_MB : 0));
+  return { wantedMb: Math.max(wantedMb, neededMb), neededMb, minMb };
 }
 
 export interface Handover<P> {
@@ -98,6 +100,26 @@ export function planHandover<P extends GpuProcess>(
   if (!survives) plan.steps.push({ kind: 'load', of: own });
   else if (own.state === 'parked') plan.steps.push({ kind: 'restore', of: own });
   return { steps: plan.steps, blockers: plan.blockers, isShort: plan.isShort };
+}
+
+/**
+ * Whether a failed allocation of the process `own` should wait in the queue: other cells hold the
+ * memory, and `needMb` fits without them. After a turn that was not enough, only running cells are
+ * waited for. Of two waiting cells that cannot be parked, one thus fails and frees the other.
+ */
+export function isWorthQueuing<P extends GpuProcess>(
+  host: GpuHost<P>,
+  own: P,
+  gpu: number,
+  needMb: number,
+  hasQueued: boolean,
+): boolean {
+  const cells = host.processes.filter(
+    (each) => each !== own && occupies(each, gpu) && (each.claim !== undefined || each.isBusy),
+  );
+  if (!cells.some(({ claim }) => !hasQueued || claim !== undefined)) return false;
+  const processes = host.processes.filter((each) => !cells.includes(each));
+  return !planHandover({ ...host, processes }, own, [gpu], { needMb, spareMb: 0 }).isShort;
 }
 
 /** A handover while it is planned. It changes no process. */

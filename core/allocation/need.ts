@@ -2,7 +2,6 @@ import {
   bookingOf,
   CONTEXT_ROOM_MB,
   contextMbOf,
-  occupiedMb,
   occupies,
   withMarginMb,
 } from '../gpus/booking.ts';
@@ -21,15 +20,13 @@ import { MAX_MEASURING_MS, sweepMb } from './sweeps.ts';
 
 /** The time that a cell has to take the memory which it was promised. */
 const PROMISE_MS = 60_000;
-/** Idle neighbours keep this part of a GPU beside a cell that failed for an unknown reason. */
-const IDLE_SHARE = 0.25;
 
 export const MEASURED_RULES: MemoryRules<State> = {
   sharesJobs: true,
   asksForRoom: true,
   claimOf,
   sizeMb: ({ neededMb = 0 }) => neededMb,
-  wantsLargest: (_state, _use, cell) => cell?.sharing?.repeat === 'keeps-lacking-memory',
+  wantsLargest: (_state, _use, cell) => cell?.sharing?.repeat === 'lacked-memory',
   rebook,
   knows: ({ neededMb, load }, proc, kept) =>
     neededMb === neededMbOf(kept) && proc?.cacheMb === kept.cacheMb && (kept.load ?? load) === load,
@@ -59,17 +56,12 @@ function claimOf(
   const usableMb = Math.max(0, memoryMb - outsideMb);
   const use = gpuUseOf(state.sessions[cell.session]!);
   const repeat = cell.state === 'suspended' ? undefined : cell.sharing?.repeat;
-  const knownMb = Math.min(usableMb, comingMb(cell, use, gpu, proc));
+  const knownMb = Math.min(usableMb, Math.max(comingMb(cell, use, gpu, proc), awaitedMb(cell)));
   const forMs = PROMISE_MS + Math.round(loadEstimateMs(state, knownMb));
   // The turn must last until the cell is past the point at which it failed.
-  if (repeat === 'keeps-lacking-memory')
+  if (repeat !== undefined)
     return { needMb: usableMb, spareMb: 0, forMs: forMs + 2 * use.lastRunMs };
-  const wantedMb = Math.max(
-    hasCuda(proc) ? 0 : CONTEXT_ROOM_MB,
-    repeat === undefined
-      ? 0
-      : usableMb - runningMb(host, gpu) - (repeat === 'failed' ? IDLE_SHARE * memoryMb : 0),
-  );
+  const wantedMb = hasCuda(proc) ? 0 : CONTEXT_ROOM_MB;
   const spareFor = (needMb: number): number => Math.max(0, Math.floor(wantedMb - needMb));
   const promise = (needMb: number, ms = forMs): MemoryClaim => ({
     needMb,
@@ -99,9 +91,10 @@ function comingMb(
   return Math.max(neededMb, cell.state === 'suspended' ? withMarginMb(proc.keptMb) : proc.keptMb);
 }
 
-function runningMb({ processes }: Host, gpu: number): number {
-  const running = processes.filter((each) => each.claim !== undefined && occupies(each, gpu));
-  return running.reduce((sum, each) => sum + occupiedMb(each), 0);
+/** The size that the cell's failed allocation waits for. An interrupted cell only needs to stop. */
+function awaitedMb({ turn }: Execution): number {
+  const isStopping = turn?.interrupt === 'waits' || turn?.interrupt === 'waits-again';
+  return isStopping ? 0 : withMarginMb(turn?.awaitedMb ?? 0);
 }
 
 function rebook(state: State, cell: Execution, proc: TrackedProcess): number {

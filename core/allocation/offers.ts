@@ -2,7 +2,7 @@ import { contextMbOf, occupiedMb, occupies } from '../gpus/booking.ts';
 import { moveMs, unsavedMs } from '../gpus/costs.ts';
 import { isOffGpu } from '../gpus/processes.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, type MemoryClaim, type TrackedProcess } from '../state/gpu.ts';
+import { hasCuda, type MemoryClaim, processIn, type TrackedProcess } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { Plan } from '../state/plan.ts';
 import type { State } from '../state/state.ts';
@@ -57,6 +57,8 @@ export function offerAt(state: State, cell: Execution, candidate: Candidate): Of
   if (isFullOfCells(host, gpu, claim)) return undefined;
   const handover = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
   if (handover.blockers.length > 0) return undefined;
+  if (handover.isShort && cell.state !== 'suspended' && hasQueuedCell(state, candidate))
+    return undefined;
   const { steps } = handover;
   const readyAt = Math.max(
     evictionAt(state, cell, candidate, handover),
@@ -67,6 +69,13 @@ export function offerAt(state: State, cell: Execution, candidate: Candidate): Of
   const promise = outlasting(state, candidate, claim, handover);
   const plan = sharedPlan(candidate, promise, admittedAt !== undefined || pushesOut);
   return { candidate, readyAt, plan, steps };
+}
+
+/** Whether a cell waits for memory on the GPU, and so will free what it holds when it ends. */
+function hasQueuedCell(state: State, { host, gpu }: Candidate): boolean {
+  return cellsOn(state, host, gpu).some(
+    ({ turn, container }) => turn?.awaitedMb && processIn(host, container)?.state !== 'parked',
+  );
 }
 
 export function sharedPlan(candidate: Candidate, claim: MemoryClaim, isOverflow = false): Plan {

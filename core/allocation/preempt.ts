@@ -1,9 +1,9 @@
 import { priorityOf, standingOf } from '../fair-share/ranks.ts';
-import { type Consent, givesWayAtOnce, servedMs, verdictFor } from '../fair-share/time-slices.ts';
+import { type Consent, givesWayAtOnce, verdictFor } from '../fair-share/time-slices.ts';
 import { awaitedGpus } from '../gpus/choice.ts';
-import { roomToSuspendMb } from '../gpus/parking.ts';
+import { returningMb, roomToSuspendMb } from '../gpus/parking.ts';
 import { minBy } from '../min-by.ts';
-import { type Execution, holdsGpus } from '../state/execution.ts';
+import { type Execution, holdsGpus, servedMs } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
 import { ANY_GPU } from '../state/gpu-types.ts';
 import { countBits, devicesOf, type Host } from '../state/host.ts';
@@ -164,10 +164,9 @@ function fitIntoHostMemory(
   if (leaving.length < 2 || victims.every((each) => each.state === 'suspending')) return true;
   const sizeMb = ({ container, turn }: Execution): number =>
     Math.max(turn!.usedMb, processIn(host, container)?.keptMb ?? 0);
-  const returningMb = cell.state === 'suspended' ? sizeMb(cell) : 0;
   return (
     leaving.reduce((sum, each) => sum + sizeMb(each), 0) <=
-    roomToSuspendMb(state, host) + returningMb
+    roomToSuspendMb(state, host) + returningMb(host, cell)
   );
 }
 

@@ -190,7 +190,7 @@ function adoptSuspended(state: State, execution: Execution, event: ExecutionAdop
   beginRun(state, state.sessions[event.session]!, execution, event.replica, container);
   giveBack(state, execution);
   execution.need = need;
-  awaitTurn(state, execution, event.devices);
+  awaitTurn(state, execution, event.devices, 'suspended');
   // Keep this cell suspended for now: a restarted scheduler may not yet know of another cell that
   // is running on the same GPUs.
   const at = state.now + ADOPTION_MS;

@@ -23,6 +23,7 @@ const REASON_WEIGHT: readonly Reason[] = [
   'waited-for-quota',
   'scaled-out',
   'needed-gpus',
+  'waited-for-memory',
   'suspended',
   'out-of-memory',
   'restarted',

@@ -135,8 +135,7 @@ export function exhausted(state: State, { session: id, repeat }: MemoryExhausted
   loseRun(state, execution);
   if (isPlain) reactToError(state, execution, repeat.neededMb);
   const { sharing } = execution;
-  if (sharing !== undefined)
-    sharing.repeat = sharing.repeat ? 'keeps-lacking-memory' : 'lacked-memory';
+  if (sharing !== undefined) sharing.repeat = 'lacked-memory';
   noteReason(execution, 'out-of-memory');
   retry(state, execution, !isPlain);
 }

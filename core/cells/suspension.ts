@@ -1,6 +1,12 @@
 import { parkSuspended, takeGpus } from '../allocation/commit.ts';
-import type { ExecutionParked, ExecutionResumed, SuspensionRefused } from '../events.ts';
+import type {
+  ExecutionParked,
+  ExecutionResumed,
+  MemoryAwaited,
+  SuspensionRefused,
+} from '../events.ts';
 import { noteKept } from '../gpus/processes.ts';
+import type { Reason } from '../reasons.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
 import { processIn } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
@@ -52,7 +58,8 @@ export function beginTurn(state: State, execution: Execution): void {
   const isAnswered = turn.prompt === 'answered';
   if (isAnswered) delete turn.prompt;
   if (config.timeSliceMs === 0 || turn.isBackground) return;
-  if (execution.suspensions > 0 && !isRescued && !isAnswered && !isLeasedLate(execution)) return;
+  const isEarly = turn.urgency <= URGENCY.fresh || isAnswered || isLeasedLate(execution);
+  if (execution.suspensions > 0 && !isEarly) return;
   // A job that did not jump the queue does not use up its user's allowance for jumping the queue
   // (`share.early`), which thus remains for the user's notebook cells.
   if (turn.isJob && turn.urgency === URGENCY.none) return;
@@ -129,7 +136,7 @@ export function parked(state: State, event: ExecutionParked): void {
   turn.overheadMs += state.now - turn.pause!.since;
   turn.usedMb = event.usedMb ?? 0;
   giveBack(state, execution);
-  awaitTurn(state, execution, devices);
+  awaitTurn(state, execution, devices, 'suspended');
   if (event.usedMb !== undefined) parkSuspended(state, host, execution, event.usedMb);
   else noteKept(state, execution.container, undefined);
   state.totals.suspensions++;
@@ -150,11 +157,35 @@ export function awaitGpusInRun(
   execution.turn ??= newTurn(false);
   giveBack(state, execution);
   execution.need = need;
-  awaitTurn(state, execution, devices, { isLate: true });
+  awaitTurn(state, execution, devices, 'needed-gpus');
   const proc = processIn(state.hosts[ranOn]!, container);
   if (proc !== undefined) proc.isBusy = true;
   markHost(state, ranOn);
   fact(state, 'wait', -1, session, cell, need.gpuMillis, 'needed-gpus');
+}
+
+/**
+ * Queues a cell whose allocation has failed. Its process stays on the GPU, and is parked like an
+ * idle one if another cell needs that memory first.
+ */
+export function awaitMemory(state: State, event: MemoryAwaited): void {
+  const execution = state.executions.slots[event.execution];
+  if (execution?.ticket !== event.ticket || execution.turn === undefined) return;
+  const { turn, session, cell, need, ranOn } = execution;
+  const runsShared = execution.claim !== undefined && turn.pause === undefined;
+  if (execution.state === 'running' && runsShared) {
+    const devices = devicesOf(execution);
+    const proc = processIn(state.hosts[ranOn]!, execution.container);
+    // The library has emptied its cache before it asked.
+    if (proc !== undefined) Object.assign(proc, { cacheMb: undefined, canRestart: false });
+    giveBack(state, execution);
+    awaitTurn(state, execution, devices, 'waited-for-memory');
+    state.totals.memoryWaits++;
+    fact(state, 'wait', -1, session, cell, need.gpuMillis, 'waited-for-memory');
+  }
+  if (execution.state !== 'suspended') return;
+  turn.awaitedMb = event.neededMb;
+  markHost(state, ranOn);
 }
 
 /** Releases the GPUs of a cell that is suspended, without ending its run. */
@@ -169,14 +200,14 @@ export function awaitTurn(
   state: State,
   execution: Execution,
   devices: number,
-  { isLate } = { isLate: false },
+  reason: Reason,
 ): void {
   const turn = execution.turn!;
   turn.pause = { since: turn.pause?.since ?? state.now, devices };
   execution.state = 'suspended';
   execution.suspensions++;
   execution.waitingSince = state.now;
-  noteReason(execution, isLate ? 'needed-gpus' : 'suspended');
+  noteReason(execution, reason);
   state.queue.add(execution);
 }
 
@@ -195,8 +226,10 @@ export function resume(state: State, execution: Execution): void {
   countRunning(state, host, execution, 1);
   beginTurn(state, execution);
   // The cell returns in the moment of its suspension, which has served nobody. Back off.
-  if (execution.waitingSince === state.now && !isLeasedLate(execution))
+  const wasSuspended = turn.awaitedMb === undefined && !isLeasedLate(execution);
+  if (execution.waitingSince === state.now && wasSuspended)
     turn.refusedUntil = state.now + ASK_AGAIN_MS;
+  turn.awaitedMb = undefined;
   execution.rate = rateOf(state, execution);
   const cards = state.keepsGpus ? takeGpus(state, host, execution) : undefined;
   const about = { execution: slot, ticket, session, cell, gpuMillis: need.gpuMillis };
@@ -219,8 +252,10 @@ export function resumed(state: State, event: ExecutionResumed): void {
 
 /** Handles an interrupt: a suspended cell must resume before it can stop, so make it urgent. */
 export function hurry(state: State, session: number): void {
-  const turn = state.executions.slots[state.sessions[session]?.active ?? -1]?.turn;
+  const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
+  const turn = execution?.turn;
   if (turn?.pause === undefined) return;
+  if (turn.awaitedMb) markHost(state, execution!.ranOn);
   if (turn.interrupt === 'none') turn.interrupt = 'waits';
   else if (turn.interrupt === 'served') turn.interrupt = 'waits-again';
 }

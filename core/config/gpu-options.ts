@@ -92,6 +92,13 @@ export const GPU_OPTIONS = inGroup('cards', {
     source: 'code',
     meaning: 'the driver can park a process (from version 575); off: idle processes are restarted',
   },
+  askForRoom: {
+    default: 1,
+    max: 1,
+    source: 'code',
+    meaning:
+      'in the simulator, 1: a failed allocation waits for memory, as with PyTorch; 0: the cell fails, as with JAX',
+  },
   parkedMb: {
     default: -1,
     min: -1,

@@ -1,6 +1,6 @@
 import { NbosError } from '../errors.ts';
 import type { UserShared } from '../events.ts';
-import { type Execution, isLeasedLate } from '../state/execution.ts';
+import { type Execution, isLeasedLate, servedMs } from '../state/execution.ts';
 import { markHost } from '../state/marks.ts';
 import { type Share, shareOf, shareToChange, URGENCY, usageNow, userOf } from '../state/share.ts';
 import type { State } from '../state/state.ts';
@@ -107,7 +107,10 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
   if (!hasCredit) return URGENCY.none;
   const hasStarved = waitingSince !== -1 && now - waitingSince >= config.starvationMs;
   if (hasStarved && config.starvationMs > 0) return URGENCY.starved;
-  const hadItsTurn = at === 'suspended' && turn!.prompt !== 'answered' && !isLeasedLate(execution);
+  const hadItsTurn =
+    turn!.awaitedMb === undefined
+      ? at === 'suspended' && turn!.prompt !== 'answered' && !isLeasedLate(execution)
+      : servedMs({ now }, execution) >= config.timeSliceMs;
   return hadItsTurn || config.timeSliceMs === 0 ? URGENCY.none : URGENCY.fresh;
 }
 

@@ -1,7 +1,7 @@
 import { gpusFor } from '../gpus/choice.ts';
-import { roomToSuspendMb } from '../gpus/parking.ts';
+import { returningMb, roomToSuspendMb } from '../gpus/parking.ts';
 import { isOffGpu } from '../gpus/processes.ts';
-import { type Execution, stoodStillMs } from '../state/execution.ts';
+import { type Execution, servedMs } from '../state/execution.ts';
 import { isOnGpu, processIn } from '../state/gpu.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
@@ -81,10 +81,6 @@ export function givesWayAtOnce({ turn }: Execution): boolean {
   return turn!.isBackground || turn!.prompt === 'open';
 }
 
-export function servedMs({ now }: State, execution: Execution): number {
-  return now - execution.executedAt - stoodStillMs(execution, now);
-}
-
 /**
  * The most GPU memory that the running cell may have for another suspension to be worthwhile. Its
  * total time for parking and restoring must stay within `suspendShare` of its run time.
@@ -102,11 +98,13 @@ function worthMb(state: State, victim: Execution): number {
  */
 function roomMb(state: State, victim: Execution, claimant: Execution): number {
   const host = state.hosts[victim.host]!;
-  const own = claimant.state === 'suspended' ? processIn(host, claimant.container) : undefined;
   const contextsMb = gpusFor(victim.need.gpuMillis) * state.config.gpuContextMb;
   // Return at least 1 MB, so that a cell of unknown size is still offered for suspension: only its
   // host knows whether the cell uses any GPU memory.
-  return Math.max(1, Math.floor(roomToSuspendMb(state, host) + (own?.keptMb ?? 0) - contextsMb));
+  return Math.max(
+    1,
+    Math.floor(roomToSuspendMb(state, host) + returningMb(host, claimant) - contextsMb),
+  );
 }
 
 /**
@@ -144,7 +142,7 @@ export function verdictFor(
   // cell is background work or an idle shell, or the waiting cell is starving.
   const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
   const host = state.hosts[replicas[lastReplica]?.host ?? -1];
-  const own = claimant.state === 'suspended' ? undefined : host && processIn(host, lastContainer);
+  const own = host && processIn(host, lastContainer);
   const isUnparkable = own !== undefined && isOnGpu(own) && !own.canPark;
   const isIdleShell = victim.turn!.prompt === 'open' && isOffGpu(state, victim);
   const isTolerated =

@@ -14,6 +14,10 @@ const MARGIN_SHARE = 0.05;
 const MIN_CONTEXT_MB = 256;
 /** The room for a usual CUDA context. Only PyTorch asks for room before it creates one. */
 export const CONTEXT_ROOM_MB = 512;
+/** cuBLAS, cuDNN, NCCL and a kernel's first launch take up to this much without asking for room. */
+export const RESERVE_MB = CONTEXT_ROOM_MB;
+/** A GPU refuses allocations while its driver still shows up to this much as free. */
+export const UNUSABLE_MB = 128;
 /** A failed allocation waits for neighbours' cells until they have run for this long. */
 export const SHORT_CELL_MS = 10_000;
 

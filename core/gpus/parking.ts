@@ -1,3 +1,5 @@
+import type { Execution } from '../state/execution.ts';
+import { processIn } from '../state/gpu.ts';
 import type { Host } from '../state/host.ts';
 import type { State } from '../state/state.ts';
 
@@ -20,4 +22,10 @@ export function roomToSuspendMb(state: State, host: Host): number {
   for (const { state: at, isBusy, canRestart, keptMb } of host.processes)
     if (at === 'parked' && (isBusy || !canRestart)) roomMb -= keptMb;
   return roomMb;
+}
+
+/** The host memory that a waiting cell frees when it resumes. */
+export function returningMb(host: Host, { state, container }: Execution): number {
+  const proc = state === 'suspended' ? processIn(host, container) : undefined;
+  return proc?.state === 'parked' ? proc.keptMb : 0;
 }

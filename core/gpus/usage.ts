@@ -75,7 +75,7 @@ export function clusterUsage(state: State, at: number): ClusterUsage {
       .map((cell) => ({
         session: cell.session,
         state: 'waiting',
-        memoryMb: lackingMb(state, state.sessions[cell.session]!),
+        memoryMb: lackingMb(state, state.sessions[cell.session]!, cell.turn?.awaitedMb),
         forMs: at - cell.waitingSince,
       })),
   };
@@ -219,11 +219,15 @@ function isWaiting({ executions, sessions }: State, session: number): boolean {
 }
 
 /** What a waiting notebook is known to need beyond the memory that it has on GPUs. */
-function lackingMb({ hosts }: State, { id, replicas, gpuUse }: Session): number {
+function lackingMb({ hosts }: State, { id, replicas, gpuUse }: Session, awaitedMb = 0): number {
   const proc = replicas
     .flatMap(({ host }) => hosts[host]?.processes ?? [])
     .find(({ session, keptMb }) => session === id && keptMb > 0);
   const keptMb = proc?.keptMb ?? 0;
-  const neededMb = Math.max(keptMb, gpuUse?.neededMb || (proc ? 0 : (gpuUse?.peakMb ?? 0)));
+  const neededMb = Math.max(
+    keptMb,
+    awaitedMb,
+    gpuUse?.neededMb || (proc ? 0 : (gpuUse?.peakMb ?? 0)),
+  );
   return proc !== undefined && isOnGpu(proc) ? neededMb - keptMb : neededMb;
 }

@@ -334,3 +334,8 @@ export function stoodStillMs({ turn }: Execution, now: number): number {
 export function holdsGpus({ state, need }: Execution): boolean {
   return state !== 'suspended' && need.gpuMillis > 0;
 }
+
+/** How long the cell's current run has lasted, without the time for which its code stood still. */
+export function servedMs({ now }: { readonly now: number }, execution: Execution): number {
+  return now - execution.executedAt - stoodStillMs(execution, now);
+}

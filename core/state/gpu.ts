@@ -37,15 +37,17 @@ export interface MemoryClaim {
   readonly forMs?: number;
   /** for a host's agent: ids of the kernels that give way first, if the policy has its own order */
   readonly givingWay?: readonly string[];
+  /** for a host's agent: the scheduler queues the cell if an allocation has to wait */
+  readonly mayQueue?: true;
   /** for a host's agent: the policy may read the cell's load, which no built-in one does */
   readonly measuresLoad?: true;
 }
 
 /**
- * Why a cell is run again: it `failed` after using CUDA, it `lacked-memory`, or it
- * `keeps-lacking-memory` although idle neighbours gave way.
+ * Why a cell is run again: it `failed` after using CUDA, or it is known to have `lacked-memory`.
+ * Either way it gets a turn with all of a GPU.
  */
-export type Repeat = 'failed' | 'lacked-memory' | 'keeps-lacking-memory';
+export type Repeat = 'failed' | 'lacked-memory';
 
 /**
  * - `unbound`: CUDA is not known to have started; `cards` lists the GPUs of the latest lease

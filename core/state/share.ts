@@ -71,6 +71,8 @@ export interface Turn {
   slice: TimeSlice | undefined;
   /** set while the cell's code stands still */
   pause: Pause | undefined;
+  /** set while the cell is queued for an allocation; see `MemoryAwaited.neededMb` */
+  awaitedMb?: number | undefined;
   /** total length of the cell's earlier suspensions */
   suspendedMs: number;
   /** total time spent moving the cell's GPU memory to host memory and back, for suspensions */
@@ -104,6 +106,7 @@ export function newTurn(isBackground: boolean, isJob = false): Turn {
     standing: 0,
     slice: undefined,
     pause: undefined,
+    awaitedMb: undefined,
     suspendedMs: 0,
     overheadMs: 0,
     usedMb: 0,

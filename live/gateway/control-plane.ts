@@ -354,7 +354,7 @@ export class ControlPlane {
             reportKept(this.loop, kernel, host.id, position);
             if (position.member === kernel.executor) this.#gpuReturns.align(kernel, position);
             if (position.member === kernel.running?.executor)
-              this.#suspensions.align(kernel, position.isSuspended === true, position.lateGpus);
+              this.#suspensions.align(kernel, position);
           } else if (this.table.wasRemoved(position.kernel))
             this.lifecycle.discard(host.id, position.kernel, position.member, true);
           else if (this.recovery.isNews(position.kernel)) this.hosts.askReport(host);

@@ -17,10 +17,10 @@
 
 // Values of cudaError_t, so that no CUDA header is needed.
 enum { OUT_OF_MEMORY = 2, NOT_INITIALIZED = 3 };
-// A neighbour may take the room first. The agent answers sooner than MAX_WAIT_S unless it hangs.
-enum { MAX_TRIES = 3, MAX_WAIT_S = 330 };
-// A GPU refuses allocations while its driver still reports free memory, so each try asks for more.
-static const size_t EXTRA_MB[MAX_TRIES] = {1, 128, 512};
+// A neighbour may take the room first.
+enum { MAX_TRIES = 20 };
+// A GPU refuses allocations while its driver still reports free memory, so later tries ask for more.
+static int extra_mb(int tries) { return tries == 0 ? 0 : tries == 1 ? 128 : 512; }
 
 struct runtime {
   int (*allocate)(void **, size_t);
@@ -68,19 +68,20 @@ static int connect_to_agent(int link) {
 }
 
 // A signal such as Ctrl-C ends the wait, but not those that arrive in the course of normal work.
+// There is no timeout, because the cell may wait for its turn. The agent's exit closes the socket.
 static int is_answered(int link) {
   sigset_t blocked;
   sigprocmask(SIG_BLOCK, NULL, &blocked);
   sigaddset(&blocked, SIGCHLD);
   sigaddset(&blocked, SIGPROF);
   sigaddset(&blocked, SIGWINCH);
-  return ppoll(&(struct pollfd){link, POLLIN}, 1, &(struct timespec){MAX_WAIT_S}, &blocked) == 1;
+  return ppoll(&(struct pollfd){link, POLLIN}, 1, NULL, &blocked) == 1;
 }
 
-static int gets_room(size_t mb) {
+static int gets_room(size_t mb, int extra) {
   char request[32], answer = 'n';
   int callers_errno = errno;
-  int length = snprintf(request, sizeof request, "%zu\n", mb);
+  int length = snprintf(request, sizeof request, "%zu+%d\n", mb, extra);
   int link = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   if (link >= 0) {
     int is_sent = connect_to_agent(link) == 0 && send(link, request, length, MSG_NOSIGNAL) == length;
@@ -92,7 +93,7 @@ static int gets_room(size_t mb) {
 }
 
 // The agent knows the size of a CUDA context.
-int nbos_ask_for_context(void) { return gets_room(0); }
+int nbos_ask_for_context(void) { return gets_room(0, 0); }
 
 int cudaMalloc(void **pointer, size_t bytes) {
   static __thread void *last_caller;
@@ -108,7 +109,7 @@ int cudaMalloc(void **pointer, size_t bytes) {
   int is_repeat = failed_bytes == bytes && runtime.clear_error;
   int result = runtime.allocate(pointer, bytes);
   for (int tries = 0; result == OUT_OF_MEMORY && is_repeat && tries < MAX_TRIES; tries++) {
-    if (!gets_room((bytes >> 20) + EXTRA_MB[tries])) break;
+    if (!gets_room((bytes >> 20) + 1, extra_mb(tries))) break;
     runtime.clear_error();
     result = runtime.allocate(pointer, bytes);
   }

@@ -568,6 +568,11 @@ export interface KernelPosition {
   hasClaim?: boolean;
   /** The number of the running cell, if it has run out of memory beside other kernels. */
   exhaustedCell?: number;
+  /**
+   * An allocation of the running cell waits for its turn, and its process needs this much in all.
+   * `resume-cell` ends the wait.
+   */
+  awaitedMb?: number;
   wantsGpu?: GpuWish;
   /** A widget's message has arrived since the last cell, so an interrupt may have work to stop. */
   mayRunCallback?: boolean;

@@ -17,6 +17,10 @@ export interface Person {
   readonly isScript: boolean;
   /** its process holds a value that a restart would lose */
   readonly isPinned: boolean;
+  /** its library allocates through the driver, and so never asks for room */
+  readonly bypassesWrapper: boolean;
+  /** its cell is a terminal's program or waits at a prompt, and holds memory without computing */
+  readonly idlesInCell: boolean;
 }
 
 /** A person starts a cell, which takes these steps and then computes. Without steps, the cell ends. */
@@ -30,7 +34,12 @@ export interface Day {
   readonly gpusMb: readonly number[];
   /** what the driver and a display keep of each GPU */
   readonly reserveMb: number;
-  readonly canPark: boolean;
+  /** the part of each GPU that the driver shows as free, and never gives out */
+  readonly unusableMb: number;
+  /** a program outside NotebookOS holds this much of the first GPU */
+  readonly outsideMb: number;
+  /** `cannot-restore`: the driver parks a process, and then destroys it */
+  readonly driver: 'parks' | 'old' | 'cannot-restore';
   readonly people: readonly Person[];
   readonly actions: readonly Action[];
 }
@@ -42,6 +51,8 @@ export function randomDay(seed: number, { maxPeople = 6, cells = 14 } = {}): Day
   const people = Array.from({ length: dice.between(2, maxPeople) }, (_, at) => ({
     isScript: at > 1 && dice.chance(30),
     isPinned: dice.chance(30),
+    bypassesWrapper: dice.chance(15),
+    idlesInCell: dice.chance(15),
   }));
   const blocks = (max: number): number => BLOCK_MB * dice.between(1, max);
   const load = (): MemoryStep => ({ to: 'load', mb: blocks(isCrowded ? 18 : 3) });
@@ -59,6 +70,13 @@ export function randomDay(seed: number, { maxPeople = 6, cells = 14 } = {}): Day
   const end = (person: number): void => {
     if (running.delete(person)) actions.push({ person, pauseMs: 4_000 });
   };
+  // In a lesson, everybody grows to the same size within seconds, and trains at once.
+  const lesson =
+    isCrowded && dice.chance(50) ? [load(), { to: 'batch', mb: blocks(16) } as const] : [];
+  for (const person of lesson.length > 0 ? people.keys() : []) {
+    actions.push({ person, steps: lesson, pauseMs: dice.of([0, 250, 3_000, 20_000]) });
+    running.add(person);
+  }
   for (let cell = 0; cell < cells; cell++) {
     const person = dice.between(0, people.length - 1);
     const isNew = actions.every((each) => each.person !== person);
@@ -71,5 +89,13 @@ export function randomDay(seed: number, { maxPeople = 6, cells = 14 } = {}): Day
   }
   for (const person of running) end(person);
   const gpusMb = dice.of([[8_192], [8_192], [8_192, 8_192], [6_144, 8_192]]);
-  return { gpusMb, reserveMb: dice.of([0, 300]), canPark: dice.chance(60), people, actions };
+  return {
+    gpusMb,
+    reserveMb: dice.of([0, 300]),
+    unusableMb: dice.of([0, 60]),
+    outsideMb: gpusMb.length > 1 ? dice.of([0, 0, 3_000]) : 0,
+    driver: dice.of(['parks', 'parks', 'parks', 'old', 'cannot-restore']),
+    people,
+    actions,
+  };
 }

@@ -1,12 +1,17 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GpuAccess, GpuUser } from '../../live/agent/gpu/access.ts';
-import { BLOCK_MB, type MemoryStep } from './day.ts';
+import { BLOCK_MB, type Day, type MemoryStep } from './day.ts';
 
 export const CONTEXT_MB = 414;
 export const BUSY_PERCENT = 30;
 const BATCH_MS = 1_000;
+/** As in ask_for_room.c. */
+const EXTRA_MB = [0, 128, 512];
+const MAX_TRIES = 20;
 
 export class OutOfMemory extends Error {}
+
+type Losses = Pick<Day, 'reserveMb' | 'unusableMb' | 'outsideMb'>;
 
 /** GPUs in virtual time, as the driver shows them. */
 export class Machine implements GpuAccess {
@@ -16,17 +21,32 @@ export class Machine implements GpuAccess {
   readonly enforced = 'none';
   readonly reason = '';
   readonly processes = new Map<string, TorchProcess>();
-  readonly reserveMb: number;
+  readonly #losses: Losses;
 
-  constructor(memoryMb: readonly number[], reserveMb = 0) {
+  constructor(memoryMb: readonly number[], losses: Partial<Losses> = {}) {
     this.count = memoryMb.length;
     this.memoryMb = memoryMb;
-    this.reserveMb = reserveMb;
+    this.#losses = { reserveMb: 0, unusableMb: 0, outsideMb: 0, ...losses };
   }
 
+  /** What an allocation can get. */
   freeOn(gpu: number): number {
+    return this.#shownFreeOn(gpu) - this.#losses.unusableMb;
+  }
+
+  /** What a process can get that has the GPU to itself. */
+  usableOn(gpu: number): number {
+    const { reserveMb, unusableMb } = this.#losses;
+    return this.memoryMb[gpu]! - reserveMb - unusableMb - this.#outsideOn(gpu);
+  }
+
+  #shownFreeOn(gpu: number): number {
     const usedMb = [...this.processes.values()].reduce((sum, each) => sum + each.mbOn(gpu), 0);
-    return this.memoryMb[gpu]! - this.reserveMb - usedMb;
+    return this.usableOn(gpu) + this.#losses.unusableMb - usedMb;
+  }
+
+  #outsideOn(gpu: number): number {
+    return gpu === 0 ? this.#losses.outsideMb : 0;
   }
 
   creation() {
@@ -50,14 +70,14 @@ export class Machine implements GpuAccess {
   }
 
   async freeMb() {
-    return this.memoryMb.map((_, gpu) => this.freeOn(gpu));
+    return this.memoryMb.map((_, gpu) => this.#shownFreeOn(gpu));
   }
 
   async read() {
     return this.memoryMb.map((_, gpu) => ({
       heldMb: new Map(Array.from(this.processes, ([id, each]) => [id, each.mbOn(gpu)])),
-      foreignMb: 0,
-      freeMb: this.freeOn(gpu),
+      foreignMb: this.#outsideOn(gpu),
+      freeMb: this.#shownFreeOn(gpu),
       isExclusive: false,
     }));
   }
@@ -66,7 +86,7 @@ export class Machine implements GpuAccess {
 /** What NotebookOS adds to a process. */
 export interface Hooks {
   limitMb?(): number | undefined;
-  makeRoom?(mb: number): Promise<boolean>;
+  makeRoom?(mb: number, extraMb: number): Promise<boolean>;
   /** the driver has refused this much for good */
   refused?(mb: number): void;
   /** resolves once the process is not suspended */
@@ -103,7 +123,7 @@ export class TorchProcess {
 
   /** @throws OutOfMemory */
   async run(gpu: number, steps: readonly MemoryStep[]): Promise<void> {
-    if (this.gpu === -1) await this.#hooks.makeRoom?.(0);
+    if (this.gpu === -1) await this.#hooks.makeRoom?.(0, 0);
     if (this.gpu === -1 && this.#machine.freeOn(gpu) < CONTEXT_MB) this.#refuse(CONTEXT_MB);
     this.gpu = gpu;
     for (const step of steps) {
@@ -134,8 +154,9 @@ export class TorchProcess {
     if (this.cacheMb >= mb) return;
     this.emptyCache();
     if (this.reservedMb + mb > (this.#hooks.limitMb?.() ?? Infinity)) throw new OutOfMemory();
-    while (this.#machine.freeOn(this.gpu) < mb) {
-      if (!(await this.#hooks.makeRoom?.(mb))) this.#refuse(mb);
+    for (let tries = 0; this.#machine.freeOn(this.gpu) < mb; tries++) {
+      const extraMb = EXTRA_MB[Math.min(tries, EXTRA_MB.length - 1)]!;
+      if (tries === MAX_TRIES || !(await this.#hooks.makeRoom?.(mb, extraMb))) this.#refuse(mb);
       await this.#hooks.awake?.();
     }
     this.reservedMb += mb;

@@ -1,7 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { withMarginMb } from '../../core/gpus/booking.ts';
-import { RESERVE_MB } from '../../live/agent/gpu/ledger/reserve.ts';
+import { RESERVE_MB, withMarginMb } from '../../core/gpus/booking.ts';
 import { seedCount, seedsWith } from '../seeds.ts';
 import { inVirtualTime } from '../virtual-time.ts';
 import { type Day, type MemoryStep, randomDay } from './day.ts';
@@ -10,19 +9,20 @@ import { type Kernel, Site } from './site.ts';
 
 const SEEDS = seedCount(300);
 const REGRESSIONS = Object.values({
-  'beside a short cell, a newcomer takes what a returning notebook was promised': 237_724_834,
-  'a neighbour takes the room for a CUDA context after the cell has begun': 5_000_824,
+  'a notebook moves to a GPU that an outside program has made too small': 1_200_028,
+  'the room for a CUDA context includes memory that the GPU never gives out': 1_200_162,
+  'a restore finds only such memory': 1_200_278,
+  'a repeat starts beside a waiting cell that cannot be parked': 1_200_212,
 });
-/** The third run of a cell gets a turn on a whole GPU. */
-const MAX_RUNS = 3;
+/** The second run of a cell gets a turn on a whole GPU. */
+const MAX_RUNS = 2;
 
 /** Lives the day as plain processes, all on the smallest GPU, less what running cells keep free. */
-async function fitsPlainly({ gpusMb, reserveMb, people, actions }: Day): Promise<boolean> {
+async function fitsPlainly(day: Day): Promise<boolean> {
+  const { gpusMb, reserveMb, people, actions } = day;
   const sizeMb = Math.min(...gpusMb);
-  const machine = new Machine(
-    [sizeMb],
-    reserveMb + Math.max(RESERVE_MB, withMarginMb(sizeMb) - sizeMb),
-  );
+  const spareMb = Math.max(RESERVE_MB, withMarginMb(sizeMb) - sizeMb);
+  const machine = new Machine([sizeMb], { ...day, reserveMb: reserveMb + spareMb });
   let fits = true;
   const refused = (mb: number): void => {
     fits &&= mb > Math.max(...gpusMb);
@@ -50,9 +50,10 @@ async function insist(
     );
     if (await kernel.run(steps, isOver)) return;
   }
+  const usableOn = (gpu: number): number => site.machine.usableOn(gpu);
   const isTrapped =
     day.people[kernel.session]!.isPinned &&
-    day.gpusMb[kernel.process.gpu]! < Math.max(...day.gpusMb);
+    day.gpusMb.some((_, gpu) => usableOn(gpu) > usableOn(kernel.process.gpu));
   assert.ok(isExcused || isTrapped, `a cell of ${kernel.session} keeps failing`);
 }
 
@@ -104,7 +105,7 @@ test('a day that fits as plain processes is left alone, and in any other everybo
   console.log('days:', JSON.stringify(Object.fromEntries(reached)));
   assert.ok(failures.length === 0, failures.join('\n'));
   if (SEEDS >= 75)
-    for (const each of ['fits', 'trim', 'park', 'end', 'wait', 'suspend', 'error'])
+    for (const each of ['fits', 'trim', 'park', 'end', 'wait', 'queue', 'suspend', 'error'])
       assert.ok(reached.has(each), `no day reaches: ${each}`);
 });
 

@@ -16,7 +16,7 @@ const load = (mb: number): MemoryStep => ({ to: 'load', mb });
 const batch = (mb: number): MemoryStep => ({ to: 'batch', mb });
 
 async function server(gpusMb = [8_192], canPark = true, policy: Policy = shared) {
-  const site = new Site({ gpusMb, reserveMb: 0, canPark }, policy);
+  const site = new Site({ gpusMb, driver: canPark ? 'parks' : 'old' }, policy);
   /** Starts a cell that has run for over a minute, and returns the function that ends it. */
   const train = async (
     kernel: Kernel,
@@ -94,16 +94,16 @@ test('a failed allocation waits for a short cell, and an abort ends that wait', 
   const endsAt = performance.now() + 6_000;
   const short = ann.run([load(6_000)], () => performance.now() >= endsAt);
   await site.pass(1_000);
-  assert.is(await bob.devices.makeRoom(4_000, AbortSignal.timeout(500)), false);
+  assert.is(await bob.devices.makeRoom({ mb: 4_000, signal: AbortSignal.timeout(500) }), 'refused');
   assert.ok(performance.now() < endsAt);
   assert.equal(await Promise.all([short, bob.run([load(4_000)])]), [true, true]);
   assert.equal(site.seen, ['park 0']);
 });
 
-test('without asking for room, a repeat parks idle neighbours, and only a turn ends them', async () => {
+test('without asking for room, one repeat gets all that idle neighbours have', async () => {
   for (const [canPark, seen] of [
     [true, ['error 1', 'park 0']],
-    [false, ['error 1', 'error 1', 'end 0']],
+    [false, ['error 1', 'end 0']],
   ] as const) {
     const { site, ann, bob } = await server([8_192], canPark);
     await ann.run([load(3_000)]);
@@ -132,9 +132,11 @@ test('of two threads that ask for room together, one is refused and gives way', 
   const { site, ann, bob } = await server();
   for (const each of [ann, bob]) await each.run([load(2_500)]);
   const { signal } = new AbortController();
-  const answers = Promise.all([ann, bob].map(({ devices }) => devices.makeRoom(3_000, signal)));
+  const answers = Promise.all(
+    [ann, bob].map(({ devices }) => devices.makeRoom({ mb: 3_000, signal })),
+  );
   await site.pass(2_000);
-  assert.equal([await answers, site.seen], [[true, false], ['park 1']]);
+  assert.equal([await answers, site.seen], [['made', 'refused'], ['park 1']]);
 });
 
 test('a restore that does not fit is planned again with what a thread has taken since', async () => {
@@ -164,31 +166,101 @@ test('no allocation fails for a neighbour that has not started CUDA', async () =
   assert.ok(await ann.run([load(7_700)]));
 });
 
-test('a repeat after any other error parks only neighbours that hold much', async () => {
-  for (const [mb, seen] of [
-    [1_000, []],
-    [3_000, ['park 0']],
+test('a repeat gets its turn, although a neighbour trains', async () => {
+  const { site, train, ann, bob } = await server();
+  const stop = await train(ann, [load(3_000)]);
+  bob.asksForRoom = false;
+  assert.equal([await bob.run([load(5_000)]), await bob.run([load(5_000)])], [false, true]);
+  await stop();
+  assert.equal(site.seen.slice(0, 3), ['error 1', 'wait 1', 'suspend 0']);
+});
+
+test('only the same code is a repeat, and after an unknown error only at once', () => {
+  const repeats = new Repeats();
+  for (const [outcome, later] of [
+    ['lacked-memory', 'lacked-memory'],
+    ['failed', undefined],
   ] as const) {
-    const { site, ann, bob } = await server();
-    await ann.run([load(mb)]);
-    await site.pass(2_000);
-    await bob.run([], undefined, { repeat: 'failed' });
-    assert.equal(site.seen, seen);
+    repeats.ended('train()', outcome);
+    assert.equal([repeats.repeatOf('train()'), repeats.repeatOf('size = 8')], [outcome, undefined]);
+    repeats.ended('size = 8', 'fine');
+    assert.is(repeats.repeatOf('train()'), later);
+    repeats.ended('train()', 'fine');
+    assert.is(repeats.repeatOf('train()'), undefined);
   }
 });
 
-test('only the same code is a repeat, and other code in between postpones its turn', () => {
-  const repeats = new Repeats();
-  repeats.ended('train()', 'lacked-memory');
-  repeats.ended('train()', 'lacked-memory');
-  assert.equal(
-    [repeats.repeatOf('train()'), repeats.repeatOf('size = 8')],
-    ['keeps-lacking-memory', undefined],
-  );
-  repeats.ended('size = 8', 'fine');
-  assert.is(repeats.repeatOf('train()'), 'lacked-memory');
-  repeats.ended('train()', 'fine');
-  assert.is(repeats.repeatOf('train()'), undefined);
+test('an allocation beside a training waits for its turn, and the training is suspended', async () => {
+  const { site, train, ann, bob } = await server();
+  const stop = await train(ann, [load(5_000)]);
+  assert.ok(await bob.run([load(200), batch(4_000)]));
+  await stop();
+  assert.equal(site.seen.slice(0, 2), ['queue 1', 'suspend 0']);
+});
+
+test('a cell at a prompt gives way to an allocation at once', async () => {
+  const { site, ann } = await server();
+  let isAnswered = false;
+  const asking = (await site.open({ idlesInCell: true })).run([load(5_000)], () => isAnswered);
+  await site.pass(11_000);
+  const startedAt = performance.now();
+  assert.ok(await ann.run([load(4_000)]));
+  assert.ok(performance.now() - startedAt < 5_000);
+  isAnswered = true;
+  assert.ok(await asking);
+});
+
+test('without parking, an allocation waits until the training ends', async () => {
+  const { site, train, ann, bob } = await server([8_192], false);
+  const stop = await train(ann, [load(5_000)]);
+  const cell = bob.run([load(4_000)]);
+  await site.pass(1_000_000);
+  await stop();
+  assert.ok(await cell);
+  assert.equal(site.seen, ['queue 1', 'end 0']);
+});
+
+test('of two half-grown cells, one is parked, or else one gets the error', async () => {
+  for (const canPark of [true, false]) {
+    const { site, ann, bob } = await server([8_192], canPark);
+    const cells = [ann, bob].map((each) => each.run([load(3_000), batch(200), batch(3_000)]));
+    const outcomes = await Promise.all(cells);
+    assert.equal(outcomes.sort(), [canPark, true]);
+    assert.is(
+      site.seen.some((each) => each.startsWith('suspend')),
+      canPark,
+    );
+  }
+});
+
+test('an allocation that no empty GPU could serve fails at once, and disturbs nobody', async () => {
+  const { site, train, ann, bob } = await server();
+  await train(ann, [load(5_000)]);
+  await bob.run([load(200)]);
+  const startedAt = performance.now();
+  assert.not.ok(await bob.run([load(8_000)]));
+  assert.equal([site.seen, performance.now() - startedAt < 1_000], [['error 1'], true]);
+});
+
+test("cuDNN's trials of ever smaller workspaces suspend a training once at most", async () => {
+  const { site, train, ann, bob } = await server();
+  const stop = await train(ann, [load(3_000)]);
+  await bob.run([load(200)]);
+  const { signal } = new AbortController();
+  const trials = [32_000, 16_000, 8_000].map((mb) => bob.devices.makeRoom({ mb, signal }));
+  await site.pass(1_000);
+  assert.equal(await Promise.all(trials), ['too-large', 'too-large', 'too-large']);
+  assert.ok(await bob.run([batch(6_000), batch(3_000), batch(1_000), EMPTY]));
+  await stop();
+  assert.equal(site.seen, ['queue 1', 'suspend 0']);
+});
+
+test('a batch size finder takes one turn, and the training continues', async () => {
+  const { site, train, ann, bob } = await server();
+  const stop = await train(ann, [load(3_000)]);
+  assert.ok(await bob.run([load(200), { to: 'fill' }, EMPTY]));
+  await stop();
+  assert.equal(site.seen, ['queue 1', 'suspend 0']);
 });
 
 test('a newcomer prefers room beside a training to a calm GPU that is small or full', async () => {
@@ -231,8 +303,8 @@ test('a whole GPU is the large one, and a notebook that outgrows the small one g
   await bob.run([load(100)]);
   await stop();
   const tries = [];
-  for (let run = 0; run < 3; run++) tries.push(await bob.run([load(3_000)]));
-  assert.equal(tries, [false, false, true]);
+  for (let run = 0; run < 2; run++) tries.push(await bob.run([load(3_000)]));
+  assert.equal(tries, [false, true]);
 });
 
 test('a sweep adds jobs as they are measured, and only while they fit', async () => {

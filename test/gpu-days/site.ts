@@ -12,9 +12,12 @@ import { devicesIn, type MemoryClaim } from '../../core/state/gpu.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { DeviceGuard } from '../../live/agent/gpu/device-guard.ts';
 import type { KernelDevices } from '../../live/agent/gpu/kernel-devices.ts';
+import type { Room } from '../../live/agent/gpu/ledger/make-room.ts';
+import type { ParkingTrials } from '../../live/agent/gpu/parking-proof.ts';
 import { claimForHost } from '../../live/gateway/cells/host-claim.ts';
 import { Repeats } from '../../live/gateway/cells/repeats.ts';
 import { configFor } from '../../sim/policy-file.ts';
+import { seedCount } from '../seeds.ts';
 import { SuspensionsServe } from '../support/suspensions-serve.ts';
 import type { Day, MemoryStep, Person } from './day.ts';
 import { CONTEXT_MB, Machine, OutOfMemory, TorchProcess } from './machine.ts';
@@ -34,6 +37,16 @@ const NO_TIMES = {
 
 type Untimed<E> = E extends Event ? Omit<E, 'at'> : never;
 
+function failingTrials(gpus: number): ParkingTrials {
+  return {
+    models: new Array(gpus).fill('A'),
+    missingLibrary: undefined,
+    recall: async () => undefined,
+    forget: async () => undefined,
+    run: async () => ({ is: 'failed', reason: 'the restore failed' }),
+  };
+}
+
 /**
  * One server in virtual time, with the real scheduler and the real ledger of its agent. `Kernel`
  * stands in for the gateway and the supervisor between the two.
@@ -42,7 +55,7 @@ export class Site {
   readonly machine: Machine;
   readonly guard: DeviceGuard;
   readonly core: Core;
-  readonly canPark: boolean;
+  readonly driver: Day['driver'];
   readonly kernels: Kernel[] = [];
   /** Everything that a plain process would not have met, such as `trim 0` or `wait 1`. */
   readonly seen: string[] = [];
@@ -51,14 +64,15 @@ export class Site {
   #ticked: Promise<void> | undefined;
 
   constructor(
-    { gpusMb, reserveMb, canPark }: Pick<Day, 'gpusMb' | 'reserveMb' | 'canPark'>,
+    { gpusMb, driver, ...losses }: Pick<Day, 'gpusMb' | 'driver'> & Partial<Day>,
     policy: Policy = shared,
   ) {
-    this.canPark = canPark;
-    this.machine = new Machine(gpusMb, reserveMb);
-    this.guard = new DeviceGuard(gpusMb.length, this.machine, pino({ level: 'silent' }), {
-      parkedMb: PARKED_MB,
-    });
+    this.driver = driver;
+    this.machine = new Machine(gpusMb, losses);
+    const log = pino({ level: 'silent' });
+    const limits = { parkedMb: PARKED_MB };
+    const trials = driver === 'cannot-restore' ? failingTrials(gpusMb.length) : undefined;
+    this.guard = new DeviceGuard(gpusMb.length, this.machine, log, limits, undefined, trials);
     const server = {
       hosts: 1,
       fixed: true,
@@ -94,7 +108,18 @@ export class Site {
     for (const effect of effects) this.#perform(effect);
   }
 
+  /** Prints the history of a single seed. */
+  log(what: string): void {
+    if (seedCount(Infinity) > 1) return;
+    const sizes = this.kernels.map(({ phase, process: { gpu, reservedMb, isParked } }) =>
+      gpu === -1 ? phase : `${phase} ${reservedMb}${isParked ? ' parked' : ''} on ${gpu}`,
+    );
+    console.log(`${performance.now()} ${what}: ${sizes.join(', ')}`);
+  }
+
   #perform(effect: Effect): void {
+    if (effect.kind === 'execute' || effect.kind === 'resume-execution')
+      this.log(`${effect.kind} ${effect.session} with ${effect.cards?.claim?.needMb} MB`);
     if (effect.kind === 'set-timer')
       setTimeout(
         () => this.post({ kind: 'timer', timer: effect.timer, key: effect.key }),
@@ -125,7 +150,7 @@ export class Site {
     this.#ticked = undefined;
   }
 
-  claimOf({ execution }: Execute): MemoryClaim | undefined {
+  claimOf({ execution }: Pick<Execute, 'execution'>): MemoryClaim | undefined {
     const { state } = this.core;
     const kernels = { bySession: (session: number) => ({ id: `${session}` }) };
     return claimForHost(state, state.executions.slots[execution], kernels);
@@ -137,11 +162,13 @@ export class Site {
     if (JSON.stringify(gpus) !== this.#measured)
       this.post({ kind: 'gpus-measured', host: 0, gpus });
     this.#measured = JSON.stringify(gpus);
-    for (const { session, devices } of this.kernels) {
+    for (const kernel of this.kernels) {
+      const { session, devices } = kernel;
       const container = this.core.state.sessions[session]!.replicas[0]?.container ?? -1;
       const kept = devices.kept();
       if (!agreesWithState(this.core.state, container, kept))
         this.post({ kind: 'cards-kept', container, kept });
+      kernel.reportWait();
     }
   }
 }
@@ -152,13 +179,15 @@ export class Kernel {
   readonly orders: Effect[] = [];
   process: TorchProcess;
   /** False for a library whose failed allocations do not ask for room. */
-  asksForRoom = true;
+  asksForRoom: boolean;
   phase: 'idle' | 'starting' | 'running' | 'suspended' | 'closed' = 'idle';
   readonly #site: Site;
   readonly #person: Partial<Person>;
   readonly #repeats = new Repeats();
   #cell = 0;
   #gpu = -1;
+  #run: Pick<Execute, 'execution' | 'ticket'> | undefined;
+  #room: Room | undefined;
   /** The model that the next process loads. */
   #savedMb = 0;
 
@@ -166,26 +195,43 @@ export class Kernel {
     this.#site = site;
     this.session = session;
     this.#person = person;
+    this.asksForRoom = person.bypassesWrapper !== true;
     this.devices = site.guard.devicesOf(`${session}`);
     this.process = this.#newProcess();
   }
 
   #newProcess(): TorchProcess {
     return new TorchProcess(this.#site.machine, `${this.session}`, {
-      limitMb: this.devices.limitMb,
-      makeRoom: async (mb) =>
-        this.asksForRoom && this.devices.makeRoom(mb, new AbortController().signal),
+      limitMb: () => this.devices.limitMb(true),
+      makeRoom: async (mb, extraMb) => {
+        if (!this.asksForRoom) return false;
+        const { signal } = new AbortController();
+        this.#room = await this.devices.makeRoom({ mb, extraMb, signal, isInCell: () => true });
+        return this.#room === 'made';
+      },
       refused: (mb) => this.#checkRefusal(mb),
       awake: () => this.#site.until(() => this.phase !== 'suspended'),
     });
   }
 
   get canLeave(): boolean {
-    return this.#site.canPark || !this.#person.isPinned;
+    return this.#site.driver === 'parks' || !this.#person.isPinned;
+  }
+
+  /** Tells the scheduler of an allocation that waits, as the gateway does at a heartbeat. */
+  reportWait(): void {
+    if (this.#run === undefined) return;
+    const { state, turn } = this.#site.core.state.executions.slots[this.#run.execution]!;
+    const neededMb = this.devices.awaitedMb();
+    const mayQueue = state === 'suspended' || (state === 'running' && turn!.pause === undefined);
+    if (!mayQueue || neededMb === (turn!.awaitedMb ?? 0)) return;
+    if (neededMb > 0) this.#note('queue');
+    this.#site.post({ kind: 'memory-awaited', ...this.#run, neededMb });
   }
 
   #note(what: string): void {
     this.#site.seen.push(`${what} ${this.session}`);
+    this.#site.log(`${what} ${this.session}`);
   }
 
   /** Runs a cell that goes on until `isOver`. Returns false if it has run out of memory. */
@@ -213,14 +259,23 @@ export class Kernel {
     });
     const { execution, ticket } = await this.#start();
     const startedAt = performance.now();
+    this.#run = { execution, ticket };
+    this.#room = undefined;
     const isFine = await this.#execute(steps);
+    if (isFine && this.#person.idlesInCell) {
+      site.post({ kind: 'cell-prompted', session, on: true });
+      await site.until(isOver);
+      site.post({ kind: 'cell-prompted', session, on: false });
+    }
     await site.until(() => this.phase === 'running' && (!isFine || isOver()));
+    this.#run = undefined;
     this.phase = 'starting';
     await devices.read();
     devices.measureContext(this.process.reservedMb);
     if (this.process.gpu !== -1) devices.bind([this.#gpu]);
     if (!isFine) devices.ranOutOfMemory(true);
-    this.#repeats.ended(code, isFine ? 'fine' : 'lacked-memory');
+    const isHopeless = this.#room === 'too-large' && !devices.hasRoomierGpu();
+    this.#repeats.ended(code, isFine || isHopeless ? 'fine' : 'lacked-memory');
     this.phase = 'idle';
     this.#describe();
     devices.release(this.#cell);
@@ -294,6 +349,7 @@ export class Kernel {
   async #enter(): Promise<boolean> {
     if (this.process.isParked) {
       if (!(await this.devices.fits([this.#gpu]))) return false;
+      assert.is(this.#site.driver, 'parks', 'a restore has destroyed a process');
       this.process.isParked = false;
       assert.ok(this.#site.machine.freeOn(this.#gpu) >= 0, 'a restore found too little memory');
       this.devices.restored([this.#gpu]);
@@ -307,6 +363,7 @@ export class Kernel {
     assert.is(this.devices.watch(this.session + 1, performance.now()), undefined);
     this.#describe();
     if (this.phase === 'idle') await this.#giveWay();
+    else if (this.devices.awaitedMb() > 0 && this.devices.wayOut() === 'park') this.#suspend();
     const [order] = this.orders;
     if (order !== undefined && order.kind !== 'execute' && (await this.#obey(order)))
       if (this.orders[0] === order) this.orders.shift();
@@ -317,7 +374,7 @@ export class Kernel {
     const sizes = this.phase === 'idle' && { usedMb, cacheMb };
     this.devices.describe({
       ...sizes,
-      canPark: this.#site.canPark,
+      canPark: this.#site.driver !== 'old',
       canRestart: !this.#person.isPinned,
     });
   }
@@ -350,27 +407,29 @@ export class Kernel {
     } else if (order.kind === 'park-execution') {
       const run = { execution: order.execution, ticket: order.ticket };
       await devices.read();
-      if (!site.canPark || this.phase !== 'running' || process.gpu === -1)
-        site.post({
-          kind: 'suspension-refused',
-          ...run,
-          why: site.canPark ? 'busy' : 'unparkable',
-        });
-      else {
-        this.#note('suspend');
-        this.phase = 'suspended';
-        process.isParked = true;
-        devices.suspend(this.#cell, process.reservedMb);
+      const canPark = site.driver !== 'old' && devices.roomToSuspendMb(this.#cell) !== undefined;
+      if (canPark && this.phase === 'running' && process.gpu !== -1) this.#suspend();
+      if (this.phase === 'suspended')
         site.post({ kind: 'execution-parked', ...run, usedMb: process.reservedMb });
-      }
+      else site.post({ kind: 'suspension-refused', ...run, why: canPark ? 'busy' : 'unparkable' });
     } else if (order.kind === 'resume-execution') {
-      if (devices.reclaim(this.#cell, order.cards!.claim) === undefined) return false;
-      if (await this.#enter())
-        site.post({ kind: 'execution-resumed', execution: order.execution, ticket: order.ticket });
-      else devices.suspend(this.#cell, process.reservedMb);
-      return this.phase === 'running';
+      const claim = site.claimOf(order);
+      if (this.phase !== 'suspended') devices.endWait(claim);
+      else if (devices.reclaim(this.#cell, claim) === undefined) return false;
+      else if (!(await this.#enter())) {
+        devices.suspend(this.#cell, process.reservedMb);
+        return false;
+      }
+      site.post({ kind: 'execution-resumed', execution: order.execution, ticket: order.ticket });
     }
     return true;
+  }
+
+  #suspend(): void {
+    this.#note('suspend');
+    this.phase = 'suspended';
+    this.process.isParked = true;
+    this.devices.suspend(this.#cell, this.process.reservedMb);
   }
 
   #end(why: 'end' | 'move'): void {
@@ -381,12 +440,18 @@ export class Kernel {
     this.devices.unbind();
   }
 
-  /** Fails if the allocation would have fitted without the idle neighbours that could give way. */
+  /**
+   * Fails if the allocation would have fitted without the idle neighbours that could give way, or,
+   * where parking works, alone on the GPU.
+   */
   #checkRefusal(mb: number): void {
     const { machine, guard, kernels } = this.#site;
     const { gpus, processes } = guard.gpus.view([this.#gpu]);
     // Until a cell has ended, the host does not know the size of a context.
     if (!this.asksForRoom || (mb === CONTEXT_MB && gpus[0]!.contextMb === undefined)) return;
+    const ownMb = this.process.mbOn(this.#gpu);
+    if (this.#site.driver === 'parks')
+      assert.ok(ownMb + mb > machine.usableOn(this.#gpu), `${this.session} failed for a neighbour`);
     let freeMb = machine.freeOn(this.#gpu);
     for (const { session, process, canLeave } of kernels.filter(
       (each) => each !== this && each.phase !== 'closed',
@@ -394,7 +459,8 @@ export class Kernel {
       const running = processes.find(({ kernel, claim }) => kernel === `${session}` && claim);
       const heldMb = process.mbOn(this.#gpu);
       if (running !== undefined) freeMb -= Math.max(0, occupiedMb(running) - heldMb);
-      else if (heldMb > 0) freeMb += canLeave ? heldMb : process.cacheMb;
+      else if (heldMb > 0 && !guard.gpus.isLeasing(`${session}`))
+        freeMb += canLeave ? heldMb : process.cacheMb;
     }
     assert.ok(freeMb < mb, `${this.session} was refused ${mb} MB that idle neighbours could give`);
   }

@@ -83,7 +83,7 @@ async function liveHere(lab: Lab, { people, actions }: Day, folder: string): Pro
   let printed = '';
   let started = 0;
   const insist = async (person: number, code: string): Promise<void> => {
-    for (let run = 0; run < 3; run++) {
+    for (let run = 0; run < 2; run++) {
       const isAlone = open.every((count, other) => other === person || count === 0);
       const number = ++started;
       cells[person] = lab.start(notebooks[person]!, code);

@@ -2,7 +2,7 @@
 import { test } from 'uvu';
 import { testWithPart } from '../skip.ts';
 import { missingMachine, passOnPretendMachine } from './pretend-machine.ts';
-import { SHARING_FILES } from './sharing-files.ts';
+import { SHARING_FILES, TUTORIAL_FILE } from './sharing-files.ts';
 
 testWithPart(test, missingMachine, 'the tests of shared GPUs pass on the pretend driver', () =>
   passOnPretendMachine(SHARING_FILES),
@@ -14,6 +14,10 @@ testWithPart(test, missingMachine, 'GPUs of different sizes are shared', () =>
 
 testWithPart(test, missingMachine, 'random days pass on a driver that cannot park', () =>
   passOnPretendMachine(['gpu/days.gpu'], { driver: 550 }),
+);
+
+testWithPart(test, missingMachine, 'the tutorial on sharing works on a GPU of 2 GB', () =>
+  passOnPretendMachine([TUTORIAL_FILE], { gpus: 1, gpuMb: [2_048] }),
 );
 
 test.run();

@@ -1,6 +1,7 @@
 // time-limit: 900 s
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { textOf } from '../live/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { IS_PRETEND, onPretend, PID } from './one-host.ts';
 import { setMachine } from './pretend-machine.ts';
@@ -10,6 +11,7 @@ const TORCH =
   "import torch; mb = lambda n: len(torch.empty(n << 20, dtype=torch.uint8, device='cuda')) >> 20";
 const SCRIPT = `${TORCH}; print(mb(6000))`;
 const CONTEXT_MB = 414;
+const WAITS = /waiting .* for GPU memory that other cells hold/;
 let lab: Lab;
 
 if (IS_PRETEND) {
@@ -28,9 +30,46 @@ onPretend(test, 'an idle neighbour gives way only for an allocation that would f
   assert.not.match(await lab.journal(), 'parked"');
   assert.is(await ann.printed('print(mb(6000))'), '6000');
   await lab.untilState(bob, 'parked');
-  const stop = await lab.train(bob);
-  assert.match(await ann.failure('mb(6001)'), /OutOfMemoryError.*on a GPU that it shared/s);
-  await stop();
+});
+
+onPretend(
+  test,
+  'beside a training it waits with one note, and an interrupt ends that',
+  async () => {
+    const bob = await lab.notebook(3_000);
+    const ann = await lab.notebook();
+    await ann.printed(`${TORCH}; mb(1)`);
+    const stop = await lab.train(bob);
+    assert.not.match(await ann.failure('mb(9000)'), 'NotebookOS');
+    const interrupted = lab.start(ann, 'mb(6000)');
+    await lab.untilShown(interrupted, WAITS);
+    await lab.interrupt(ann);
+    assert.is((await interrupted.done)['status'], 'error');
+    assert.not.match(textOf(interrupted.outputs), 'Run it again');
+    assert.is(await ann.printed('print(mb(1))'), '1');
+    const cell = lab.start(ann, 'print(mb(6000))');
+    await lab.untilShown(cell, WAITS);
+    await stop();
+    assert.is((await cell.done)['status'], 'ok');
+    assert.match(textOf(cell.outputs), /waited [0-9]+.* for GPU memory/);
+  },
+);
+
+onPretend(test, 'of two half-grown cells one is parked, and both finish', async () => {
+  const notebooks = [await lab.notebook(), await lab.notebook()];
+  const cells = notebooks.map((each, at) =>
+    lab.start(
+      each,
+      `${TORCH}; import os, time
+mark = torch.full((4,), ${at}).cuda(); tiny.load(3000); open('half ${at}', 'w').close()
+while not os.path.exists('half ${1 - at}'): time.sleep(0.05)
+print(mb(3000), mark.cpu().tolist())`,
+    ),
+  );
+  for (const [at, cell] of cells.entries()) {
+    assert.is((await cell.done)['status'], 'ok', textOf(cell.outputs));
+    assert.match(textOf(cell.outputs), `3000 [${at}, ${at}, ${at}, ${at}]`);
+  }
 });
 
 onPretend(test, "a cell's script and a job get room too", async () => {
@@ -116,7 +155,7 @@ onPretend(test, 'a failed script counts as a failure, and a printed log does not
 try: tiny.load(5000); print('finished')
 except RuntimeError: sys.exit('RESOURCE_EXHAUSTED: Out of memory while trying to allocate')`;
   await ann.printed(`import sys; script = ${JSON.stringify(script)}`);
-  const piped = '!{sys.executable} -c "import tiny; tiny.malloc(9000)" 2>&1 | cat';
+  const piped = '!{sys.executable} -c "import tiny; tiny.load(5000)" 2>&1 | cat';
   assert.match(await ann.printed(piped), 'on a GPU that it shared');
   const cell = '!{sys.executable} -c "{script}"\n!true';
   assert.match(await ann.printed(cell), 'on a GPU that it shared');

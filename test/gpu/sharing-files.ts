@@ -16,8 +16,11 @@ export const SHARING_FILES = [
   'trial',
 ].map((name) => `gpu/${name}.gpu`);
 
+/** It fills a GPU with real tensors, and so runs on a small one. */
+export const TUTORIAL_FILE = 'gpu/tutorial.gpu';
+
 export const OTHER_FILES = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: true })
   .map(String)
   .filter((path) => path.endsWith('.gpu.test.ts'))
   .map((path) => path.replace('.test.ts', ''))
-  .filter((name) => ![GATE_FILE, ...SHARING_FILES].includes(name));
+  .filter((name) => ![GATE_FILE, TUTORIAL_FILE, ...SHARING_FILES].includes(name));

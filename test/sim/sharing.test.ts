@@ -89,7 +89,8 @@ test('nothing is added to a recorded peak', async () => {
 test('a first cell already takes its recorded peak', async () => {
   const trace = notebooks(2000, cells(100, 100, 900, 1, 910, 1), cells(150, 100, 1200, 1, 1210, 1));
   const sessions = { ...trace.sessions, gpuMemoryMb: [20_000, 20_000] };
-  const { of } = await run({ ...trace, sessions }, 5, { modelSizesFrom: 'trace', growthCells: 3 });
+  const options = { modelSizesFrom: 'trace', growthCells: 3, askForRoom: 0 } as const;
+  const { of } = await run({ ...trace, sessions }, 5, options);
   assert.ok(of('oom_errors') > 0);
 });
 
@@ -110,7 +111,7 @@ test('a script holds memory only while it runs, under both rivals', async () => 
       run(
         notebooks(2000, cells(90, 1, 100, 100), cells(second, 100)),
         14,
-        { scriptShare: 1 },
+        { scriptShare: 1, askForRoom: 0 },
         name,
       );
     const { of } = await secondAt(300);
@@ -119,13 +120,16 @@ test('a script holds memory only while it runs, under both rivals', async () => 
   }
 });
 
-test('a cell that fails beside a running one gets a turn after its second error', async () => {
+test('a cell that outgrows the room beside a running one waits, or fails once without asking', async () => {
   const trace = notebooks(
     2000,
     cells(100, 1, 110, 1, 120, 1, 300, 900),
     cells(200, 1, 210, 1, 400, 1),
   );
-  assert.is((await run(trace, 12, { growthCells: 3 })).of('oom_errors'), 2);
+  const { of, cell } = await run(trace, 12, { growthCells: 3 });
+  assert.equal([of('oom_errors'), of('suspensions')], [0, 1]);
+  assert.is(cell('b/2').reason, 'waited-for-memory');
+  assert.is((await run(trace, 12, { growthCells: 3, askForRoom: 0 })).of('oom_errors'), 1);
 });
 
 test('the named policies, and batch jobs, still take whole GPUs', async () => {
@@ -200,7 +204,7 @@ test('a model that has outgrown a small GPU goes to the large one', async () => 
   };
   const trace = notebooks(2000, cells(100, 1), cells(300, 1, 400, 1, 500, 1));
   const { of, cell } = await run(trace, 14, { hostTypes: [type] });
-  assert.is(of('oom_errors'), 2);
+  assert.is(of('oom_errors'), 1);
   assert.ok(cell('b/2').delayMs < 100);
 });
 
@@ -208,7 +212,8 @@ test('newcomers wait rather than push notebooks in use out to the disk', async (
   const visit = (user: number) =>
     Array.from({ length: 30 }, (_, at): Cell => [100 + 70 * user + 40 * at, 5, 1]);
   const { of } = await run(notebooks(2000, ...[0, 1, 2, 3].map(visit)), 20, { parking: false });
-  assert.ok(of('restarts') <= 6, `${of('restarts')} restarts for 120 cells`);
+  assert.ok(of('restarts') <= 7, `${of('restarts')} restarts for 120 cells`);
+  assert.is(of('oom_errors'), 0);
 });
 
 test('with little RAM, notebooks whose peaks do not fit together are not ended over and over', async () => {

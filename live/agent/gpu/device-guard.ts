@@ -93,7 +93,6 @@ export class DeviceGuard {
     const sizes = this.#sizes;
     const uses = this.#uses;
     const parking = this.#parking;
-    const memoryMb = this.#access?.memoryMb ?? [];
     let waitsForCalm = false;
     const mustWait = (gpu: number | undefined, claim: MemoryClaim | undefined): boolean => {
       waitsForCalm =
@@ -133,24 +132,30 @@ export class DeviceGuard {
       isShared: () => shared.leaseOf(kernel) !== undefined,
       isMetered: () => this.#meter.listsProcesses,
       isDriverFailing: () => this.#meter.isFailing,
-      limitMb: () => shared.limitMb(kernel),
+      limitMb: (asksForRoom) => shared.limitMb(kernel, asksForRoom && !parking.whyNoRoom),
       neighboursMb: () => shared.neighboursMb(kernel),
       stuckMb: () => shared.stuckMb(kernel),
       outsider: () => this.#meter.outsider(shared.leaseOf(kernel)?.devices[0] ?? -1),
       hasSharingNeighbours: () => shared.hasSharingNeighbours(kernel),
       hasProgramLeft: () => this.#meter.hasProgramLeft(kernel),
       hasRoomToReturn: (idleMs) => shared.hasRoomToReturn(kernel, idleMs),
-      hasLargerGpu: () =>
-        shared.leaseOf(kernel)?.devices.some((gpu) => memoryMb[gpu]! < Math.max(...memoryMb)) ===
-        true,
+      hasRoomierGpu: () => this.#meter.hasRoomierGpu(shared.leaseOf(kernel)?.devices[0] ?? -1),
       partMb: (gpu, share) => this.#partMb(gpu, share),
-      makeRoom: async (neededMb, signal) => {
+      makeRoom: async (allocation) => {
         const ids = [...gpus.leasedTo(kernel), ...gpus.occupiedBy(kernel)];
-        const isShort = neededMb > 0 || ids.some((id) => this.#meter.freeMb(id) < CONTEXT_ROOM_MB);
-        if (isShort && (await parking.giveWay(ids))) return true;
-        const parts = { gpus, meter: this.#meter, read: () => sizes.read() };
-        return makeRoom(parts, kernel, neededMb, signal);
+        const isShort =
+          allocation.mb > 0 || ids.some((id) => this.#meter.freeMb(id) < CONTEXT_ROOM_MB);
+        if (isShort && (await parking.giveWay(ids))) return 'made';
+        const parts = {
+          gpus,
+          meter: this.#meter,
+          read: () => sizes.read(),
+          announce: this.#announce,
+        };
+        return makeRoom(parts, kernel, allocation);
       },
+      awaitedMb: () => gpus.awaitedMb(kernel),
+      endWait: (claim) => void gpus.endWait(kernel, claim),
       whyNoRoom: () => parking.whyNoRoom,
       isTryingParking: () => parking.status.state === 'trying',
       measureContext: (allocatorMb) => this.#meter.measureContext(kernel, allocatorMb),

@@ -2,6 +2,7 @@ import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuWork, KeptGpus } from '../../../core/state/kept.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
 import type { Outsider } from './ledger/gpu-meter.ts';
+import type { Allocation, Room } from './ledger/make-room.ts';
 import type { Asked, Described, Taken } from './ledger/records.ts';
 import type { GivingWay } from './ledger/requests.ts';
 import type { Background } from './ledger/shared-gpus.ts';
@@ -50,23 +51,23 @@ export interface KernelDevices {
   isMetered(): boolean;
   /** While the driver fails, a process that left its GPU could not return to it. */
   isDriverFailing(): boolean;
-  limitMb(): number | undefined;
+  limitMb(asksForRoom: boolean): number | undefined;
   neighboursMb(): number;
   stuckMb(): number;
   hasSharingNeighbours(): boolean;
   /** The largest program outside NotebookOS on the GPU of the kernel's shared lease. */
   outsider(): Outsider | undefined;
   hasProgramLeft(): boolean;
-  /** Whether this host has a GPU with more memory than that of the kernel's shared lease. */
-  hasLargerGpu(): boolean;
+  /** Whether this host has a GPU with more usable memory than that of the kernel's shared lease. */
+  hasRoomierGpu(): boolean;
   /** This share of a GPU's memory, without a CUDA context; undefined if its size is unknown. */
   partMb(gpu: number, share: number): number | undefined;
-  /**
-   * An allocation of `neededMb` has failed in one of the kernel's processes. Idle neighbours give
-   * way, and a neighbour's short cell is waited for. Resolves true if the allocation is worth a
-   * retry, and false if nothing more can be done or `signal` is aborted.
-   */
-  makeRoom(neededMb: number, signal: AbortSignal): Promise<boolean>;
+  /** See `makeRoom` in ledger/make-room.ts. */
+  makeRoom(allocation: Allocation): Promise<Room>;
+  /** The memory that the kernel's cell waits for in an allocation, or 0. */
+  awaitedMb(): number;
+  /** Lets a waiting allocation try again, with the claim that the scheduler has given its cell. */
+  endWait(claim: MemoryClaim | undefined): void;
   /** Why failed allocations cannot call `makeRoom` on this host, if they cannot. */
   whyNoRoom(): string | undefined;
   measureContext(allocatorMb: number): void;

@@ -4,6 +4,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
 import type { ProcessFacts } from '../../wire/process-facts.ts';
 import type { KernelCuda, ShownDevices } from './cuda.ts';
+import type { MakeGpuRoom } from './room/request.ts';
 import type { ProcessAddress } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
 import type { UserGroups } from './users/user-groups.ts';
@@ -118,7 +119,7 @@ export interface KernelEvents {
   saved(delta: Delta): void;
   died(exit: string, isOutOfMemory?: boolean): void;
   /** Resolves true once there is room for a GPU allocation. Without it, the process never asks. */
-  allocationFailed?(mb: number, signal: AbortSignal): Promise<boolean>;
+  allocationFailed?: MakeGpuRoom;
 }
 
 /** Settings for creating the KernelRuntime of one kernel process. */

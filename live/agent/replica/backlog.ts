@@ -84,7 +84,7 @@ export class Backlog {
     const sharing = devices.open && {
       isMetered: devices.isMetered(),
       isShared: devices.isShared(),
-      limitMb: devices.limitMb(),
+      limitMb: devices.limitMb(limits.askForRoom > 0),
     };
     return {
       devices: shown,

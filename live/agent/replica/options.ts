@@ -50,11 +50,6 @@ const KERNEL = {
     300_000,
     'time without a long enough pause after which such a kernel is saved although a cell waits',
   ],
-  askForRoom: [
-    0,
-    '1: a failed cudaMalloc waits while idle neighbours give way, and is tried again',
-    { max: 1 },
-  ],
   gpuSyncMb: [
     64,
     'most GPU state that is saved before its cell replies; more is saved after the lease',

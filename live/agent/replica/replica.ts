@@ -186,7 +186,7 @@ export class KernelReplica implements Replica, GroupMachine {
           ...events,
           ...(this.#options.limits.askForRoom > 0 &&
             this.#options.devices.open && {
-              allocationFailed: (mb, signal) => this.#supervisor.makeRoom(mb, signal),
+              allocationFailed: (request) => this.#supervisor.makeRoom(request),
             }),
         }),
       notify: (event) => this.#hear(event),
@@ -693,6 +693,7 @@ export class KernelReplica implements Replica, GroupMachine {
     | 'hasClaim'
     | 'exhaustedCell'
     | 'lateGpus'
+    | 'awaitedMb'
     | 'isSuspended'
     | 'suspendedMs'
     | 'suspensionMs'
@@ -701,11 +702,13 @@ export class KernelReplica implements Replica, GroupMachine {
     if (this.#cell === undefined) return { ...(kept && { kept }) };
     const now = this.#options.now();
     const { phase, suspendedAt = now, suspendedMs, lateGpus, start } = this.#cell;
+    const awaitedMb = this.#options.devices.awaitedMb();
     const isSuspended = phase.is === 'over' ? phase.wasSuspended : phase.is === 'suspended';
     return {
       ...(kept && { kept }),
       ...((start.claim || this.#options.devices.isShared()) && { hasClaim: true }),
       ...(this.#supervisor.sharedRun?.isExhausted && { exhaustedCell: start.cell }),
+      ...(awaitedMb > 0 && { awaitedMb }),
       ...(lateGpus && phase.is !== 'over' && { lateGpus }),
       ...(isSuspended && { isSuspended, suspensionMs: Math.round(now - suspendedAt) }),
       suspendedMs: Math.round(suspendedMs + now - suspendedAt),

@@ -364,16 +364,18 @@ export class Replicas {
         position.isVerifying,
         position.verifyMb,
       ];
-      const { kept, hasClaim, exhaustedCell, wantsGpu, mayRunCallback } = position;
+      const { kept, hasClaim, exhaustedCell, awaitedMb, wantsGpu, mayRunCallback } = position;
       const onGpus = [
         kept && JSON.stringify(kept),
         hasClaim,
         exhaustedCell,
+        awaitedMb,
         wantsGpu,
         mayRunCallback,
       ];
       const said = [member, role, applied, process, pid, ...facts, ...onGpus].join(' ');
-      const awaitsGpus = (position.lateGpus?.length ?? 0) > 0 || wantsGpu !== undefined;
+      const awaitsGpus =
+        (position.lateGpus?.length ?? 0) > 0 || (wantsGpu ?? awaitedMb) !== undefined;
       if (!whole && !awaitsGpus && this.#told.get(replica.kernel) === said) return;
       this.#told.set(replica.kernel, said);
       found.push(position);

@@ -63,7 +63,9 @@ export function describe(context: Context): void {
   const { usedMb, canPark } = facts.cuda;
   const hasNoGpus = isLongCell(context) && state.lease?.gpus.length === 0;
   const isBusy = isLongCell(context) && !hasNoGpus && !ledger.leasesAll();
-  const isFree = !isBusy && now >= state.stuckUntil && !ledger.isDriverFailing();
+  // A process cannot be parked while it loads variables.
+  const isLoading = ledger.awaitedMb() > 0 && state.cell?.phase.is === 'preparing';
+  const isFree = !isBusy && !isLoading && now >= state.stuckUntil && !ledger.isDriverFailing();
   const canRestart = isFree && !hasNoGpus && !replica.held();
   const has = (kind: PinKind): boolean => pinReason(replica.log(), kind) !== '';
   const background = has('activity') ? 'activity' : has('widget') ? 'widgets' : 'nothing';

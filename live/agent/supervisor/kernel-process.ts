@@ -291,7 +291,7 @@ export class KernelProcess {
   tick(): void {
     const now = this.#deps.now();
     const loading = this.#life?.loading;
-    loading?.watch.tick();
+    loading?.watch.tick(this.#deps.devices.awaitedMb() > 0);
     if (loading?.watch.isStalled) this.#timedOut(loading, 'applyMs');
     else if (this.#syncAt > 0 && now >= this.#syncAt) this.#sync();
   }

@@ -60,12 +60,12 @@ export class LoadWatch {
     return module === '' ? 'loading variables' : `loading variables (importing ${module})`;
   }
 
-  tick(): void {
+  tick(awaitsGpuMemory: boolean): void {
     // Do not blame the process for time in which the agent was stalled, and asked nothing.
     this.#progressAt += Math.max(0, this.#now() - this.#tickedAt - ASK_MS);
     this.#tickedAt = this.#now();
     // Python cannot answer while it loads an extension module, so assume the import continues.
-    if (this.isImporting) this.#progressAt = this.#now();
+    if (this.isImporting || awaitsGpuMemory) this.#progressAt = this.#now();
     if (this.#askAt === undefined || this.#now() < this.#askAt) return;
     this.#askAt = undefined;
     void this.#ask();

@@ -6,6 +6,7 @@ import type { StartEntry } from '../../log/entries.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { GpuLedger } from '../gpu/kernel-devices.ts';
+import type { RoomRequest } from '../kernel/room/request.ts';
 import type { CellRun, KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import { BetweenCells } from './between-cells.ts';
 import type { Context, ReplicaView } from './context.ts';
@@ -38,6 +39,9 @@ export interface SupervisorDependencies extends ProcessDependencies {
   /** Called after each step of the state machine. Tests use it to check the invariants. */
   readonly afterStep?: ((context: Context) => void) | undefined;
 }
+
+/** Loading variables onto a GPU waits for memory at most this long, well within `loadMs`. */
+const MAX_LOAD_WAIT_MS = 300_000;
 
 export type GpuParameters = Pick<CellRun, 'devices' | 'cards' | 'budget'>;
 
@@ -120,10 +124,20 @@ export class Supervisor {
     return this.#lastSharedRun?.cell === this.state.cell ? this.#lastSharedRun : undefined;
   }
 
-  /** See `KernelDevices.makeRoom`. */
-  makeRoom(neededMb: number, signal: AbortSignal): Promise<boolean> {
-    const room = this.#deps.devices.makeRoom(neededMb, signal);
-    return this.sharedRun?.explainWait(room) ?? this.betweenCells.explainRefusal(room);
+  /** Resolves true if a failed GPU allocation should be tried again. */
+  async makeRoom(request: RoomRequest): Promise<boolean> {
+    const { devices, now } = this.#deps;
+    const { cell } = this.state;
+    const { sharedRun } = this;
+    const giveUpAt = cell?.phase.is === 'preparing' ? now() + MAX_LOAD_WAIT_MS : Infinity;
+    const isInCell = (): boolean =>
+      cell !== undefined &&
+      cell === this.state.cell &&
+      cell.result === undefined &&
+      now() < giveUpAt;
+    const room = devices.makeRoom({ ...request, isInCell });
+    if (sharedRun !== undefined) return sharedRun.awaitRoom(room);
+    return this.betweenCells.explainRefusal(room.then((answer) => answer === 'made'));
   }
 
   /** Resolves when the save, parking or replacement that is under way between cells has ended. */

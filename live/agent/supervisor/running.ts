@@ -23,10 +23,19 @@ export function tickRunning(context: Context, cell: Cell): void {
   const { replica, limits, now } = context;
   if (cell.requests.length > 0) return;
   watch(context, cell);
+  if (cell.phase.is !== 'suspended' && context.ledger.awaitedMb() > 0) tickWaiting(context, cell);
   if (cell.phase.is === 'running') cell.fence.check(now, replica.silentMs(), now - cell.run!.at);
   // Do not resume on a host cut off from the other replicas: the cell would be paused again.
   else if (cell.phase.is === 'suspended' && replica.silentMs() < limits.resumeAloneMs)
     if (isAlone(context)) cell.requests.push({ to: 'resume-alone' });
+}
+
+/** A cell that waits for memory is parked for a neighbour, and tries by itself without a gateway. */
+function tickWaiting(context: Context, cell: Cell): void {
+  const { ledger } = context;
+  if (ledger.wayOut() === 'park' && cell.phase.is === 'running')
+    cell.requests.push({ to: 'suspend', maxMb: Infinity, isForNeighbour: true });
+  else if (isAlone(context)) ledger.endWait(undefined);
 }
 
 function watch(context: Context, cell: Cell): void {
@@ -77,9 +86,13 @@ export function settleRunning(context: Context, cell: Cell): void {
 
 function handleRequest(context: Context, cell: Cell): void {
   const { phase, requests } = cell;
-  if (requests[0]!.to !== 'suspend') {
+  const request = requests[0]!;
+  if (request.to !== 'suspend') {
     if (phase.is === 'suspended') reclaim(context, cell, phase);
-    else answer(context, cell, { isResumed: true });
+    else {
+      context.ledger.endWait(request.claim);
+      answer(context, cell, { isResumed: true });
+    }
   } else if (phase.is === 'suspended') answer(context, cell, phase.answer);
   else if (cell.result !== undefined || cell.fence.paused) answer(context, cell, BUSY);
   else if (context.ledger.isDriverFailing() || context.ledger.isTryingParking())
@@ -88,8 +101,15 @@ function handleRequest(context: Context, cell: Cell): void {
   else suspend(context, cell, undefined);
 }
 
-function answer({ effects }: Context, cell: Cell, given: SuspendAnswer | ResumeAnswer): void {
-  effects.push({ kind: 'answer', request: cell.requests.shift()!, answer: given });
+function answer(context: Context, cell: Cell, given: SuspendAnswer | ResumeAnswer): void {
+  const { state, ledger, limits, now, effects } = context;
+  const request = cell.requests.shift()!;
+  effects.push({ kind: 'answer', request, answer: given });
+  if (request.to !== 'suspend' || !request.isForNeighbour) return;
+  // The neighbour must not wait for a process that cannot be parked.
+  if ('refused' in given) state.stuckUntil = now + limits.gpuParkMs;
+  ledger.dropRequest();
+  describe(context);
 }
 
 /** Handles the result of a task that is part of suspending or resuming a running cell. */

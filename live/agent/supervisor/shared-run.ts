@@ -6,6 +6,7 @@ import { parseObject } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
+import type { Room } from '../gpu/ledger/make-room.ts';
 import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
 import { MemoryErrors } from './memory-errors.ts';
 import type { Cell } from './state.ts';
@@ -40,6 +41,8 @@ export class SharedRun {
   #checkAt: number;
   #helpAt = 0;
   #hasExplainedWait = false;
+  /** The answer to the cell's latest request for room. */
+  #room: Room | undefined;
   readonly #errors = new MemoryErrors();
 
   constructor(deps: ProcessDependencies, process: KernelProcess, cell: Cell) {
@@ -47,7 +50,7 @@ export class SharedRun {
     this.#deps = deps;
     this.#process = process;
     this.#checkAt = deps.now() + CHECK_MS;
-    this.#limitMb = deps.devices.limitMb() ?? NO_LIMIT_MB;
+    this.#limitMb = this.#dueLimitMb();
     this.#before = { usedMb: process.cuda.usedMb, kept: JSON.stringify(deps.devices.kept()) };
     this.#noteNeighbours();
   }
@@ -67,11 +70,17 @@ export class SharedRun {
     this.#checkAt = now() + CHECK_MS;
     this.#noteNeighbours();
     const { cards } = this.#process;
-    if (cards === undefined) return;
-    const limitMb = devices.limitMb() ?? NO_LIMIT_MB;
+    // A process that waits for memory holds the lock that setting a limit needs.
+    if (cards === undefined || devices.awaitedMb() > 0) return;
+    const limitMb = this.#dueLimitMb();
     if (limitMb === this.#limitMb) return;
     this.#limitMb = limitMb;
     inBackground(log, "a cell's memory limit was not changed", cards.limit(limitMb), { kernel });
+  }
+
+  #dueLimitMb(): number {
+    const { devices, limits } = this.#deps;
+    return devices.limitMb(limits.askForRoom > 0) ?? NO_LIMIT_MB;
   }
 
   #noteNeighbours(): void {
@@ -92,7 +101,10 @@ export class SharedRun {
   #helpJob(): void {
     const { devices, log, kernel } = this.#deps;
     if (!this.isExhausted) this.#explain(0);
-    const made = devices.makeRoom(CONTEXT_ROOM_MB, AbortSignal.timeout(HELP_AGAIN_MS));
+    const made = devices.makeRoom({
+      mb: CONTEXT_ROOM_MB,
+      signal: AbortSignal.timeout(HELP_AGAIN_MS),
+    });
     inBackground(log, 'no room was made for a job', made, { kernel });
   }
 
@@ -115,31 +127,33 @@ export class SharedRun {
     } else if (usesCuda && usedMb === 0)
       inBackground(log, 'the memory of the GPUs was not read', devices.read(), { kernel });
     if (this.#isJob || !this.#errors.hasFailed(reply, usesCuda, devices.hasProgramLeft())) return;
-    if (!exceedsGpu(String(evalue)) || devices.hasLargerGpu()) this.#explain(captureMs);
+    if (exceedsGpu(String(evalue))) this.#room = 'too-large';
+    this.#explain(captureMs);
     devices.ranOutOfMemory(this.isExhausted);
   }
 
-  /** Says why memory ran out `agoMs` ago, unless the cell had all of the largest GPU. */
+  /** Says why memory ran out `agoMs` ago, unless the cell would have failed on any empty GPU. */
   #explain(agoMs: number): void {
     const { devices, now } = this.#deps;
     this.#noteNeighbours();
-    const wasShared = now() - this.#neighbours.at <= NEIGHBOUR_MS + agoMs;
+    const wasShared =
+      this.#room !== 'too-large' && now() - this.#neighbours.at <= NEIGHBOUR_MS + agoMs;
     const outsider = devices.outsider();
     const outside = outsider
       ? ` A program outside NotebookOS, process ${outsider.pid} (${outsider.name}), holds ${gbText(outsider.mb)} of that GPU and never gives way.`
       : '';
     const failure = `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on`;
-    if (!wasShared && !devices.hasLargerGpu()) {
+    if (!wasShared && !devices.hasRoomierGpu()) {
       if (outsider) this.#say(`${failure} its GPU.${outside}`);
       return;
     }
     this.isExhausted = true;
     const where = wasShared
       ? `a GPU that it shared. Others had used or booked ${gbText(this.#neighbours.mb)} of it`
-      : "one of this server's smaller GPUs";
+      : 'its GPU, but another one of this server has more';
     const advice = this.#isJob
       ? 'For a whole GPU, use nbos run --gpus 1.'
-      : 'Run it again unchanged, and idle notebooks give way. If it fails twice, its next run gets a turn on the largest GPU.';
+      : 'Run it again unchanged, and it gets a turn with all the memory that can be freed.';
     const stuckMb = devices.stuckMb();
     const caveat =
       stuckMb > 0
@@ -152,15 +166,18 @@ export class SharedRun {
     this.#say(`${failure} ${where}.${outside} ${advice}${caveat}${cause}`);
   }
 
-  /** Tells the user, once in a cell, why an allocation takes long. */
-  async explainWait(room: Promise<boolean>): Promise<boolean> {
+  /** Resolves true once there is room. Tells the user, once in a cell, why that takes long. */
+  async awaitRoom(room: Promise<Room>): Promise<boolean> {
     // Batch clients send no cell id, and would store the note as output.
-    if (parseObject(bytesOf(this.cell.submit.metadata))?.['cellId'] === undefined) return room;
-    if (!(await isOverWithin(room, ROOM_NOTICE_MS)) && !this.#hasExplainedWait) {
+    const isWatched = parseObject(bytesOf(this.cell.submit.metadata))?.['cellId'] !== undefined;
+    const isSlow = isWatched && !(await isOverWithin(room, ROOM_NOTICE_MS));
+    // The gateway has its own notice for a cell in the queue.
+    if (isSlow && !this.#hasExplainedWait && this.#deps.devices.awaitedMb() === 0) {
       this.#hasExplainedWait = true;
       this.#say('an allocation waits for other notebooks to free GPU memory.');
     }
-    return room;
+    this.#room = await room;
+    return this.#room === 'made';
   }
 
   #say(text: string): void {

@@ -137,10 +137,11 @@ export interface Suspended {
 
 /**
  * A request to suspend or resume a cell. The supervisor itself makes `resume-alone` requests, when
- * the gateway has been silent for too long.
+ * the gateway has been silent for too long. It also suspends a cell that waits for memory, when a
+ * neighbour needs that cell's memory (`isForNeighbour`).
  */
 export type SuspensionRequest =
-  | { readonly to: 'suspend'; readonly maxMb: number }
+  | { readonly to: 'suspend'; readonly maxMb: number; readonly isForNeighbour?: true }
   | { readonly to: 'resume' | 'resume-alone'; readonly claim?: MemoryClaim | undefined };
 
 /**

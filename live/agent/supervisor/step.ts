@@ -129,8 +129,10 @@ function interrupt(context: Context): void {
 function asked(context: Context, attempt: number, request: SuspensionRequest): void {
   const { cell } = context.state;
   if (cell?.start.attempt !== attempt) refuse(context, request, false);
-  else if (cell.phase.is === 'preparing') refuse(context, request, true);
-  else if (cell.phase.is === 'over') refuse(context, request, !cell.phase.wasSuspended);
+  else if (cell.phase.is === 'preparing') {
+    if (request.to !== 'suspend') context.ledger.endWait(request.claim);
+    refuse(context, request, true);
+  } else if (cell.phase.is === 'over') refuse(context, request, !cell.phase.wasSuspended);
   else cell.requests.push(request);
 }
 

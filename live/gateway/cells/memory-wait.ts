@@ -56,8 +56,8 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
 /** Explains a need that is larger than the memory which the notebook holds now. */
 function originOf(state: State, { proc }: Candidate, cell: Execution): string {
   if (cell.state === 'suspended') return '';
-  if (cell.sharing?.repeat === 'keeps-lacking-memory')
-    return ' It gets a whole GPU, because it has run out of memory twice. Changed code does not wait for that.';
+  if (cell.sharing?.repeat !== undefined)
+    return ' It gets a whole GPU, because the same code has just failed. Changed code does not wait for that.';
   if (cell.sharing?.sweep !== undefined && sweepMb(state, cell) > 0)
     return ' That is what a running job of the same program holds.';
   const isOwed =

@@ -1,32 +1,21 @@
 import { createHash } from 'node:crypto';
 import type { Repeat } from '../../../core/state/gpu.ts';
 
-/** How a cell's code ended. `failed` is any other error or crash of a process that uses CUDA. */
-export type CodeOutcome = 'fine' | 'failed' | 'lacked-memory';
+/** How a cell's code ended. `failed` is an error or a crash that may have come from a full GPU. */
+export type CodeOutcome = 'fine' | Repeat;
 
-/** Remembers a notebook's last failure on a GPU, so that the same code gets more room next time. */
+/** Remembers a notebook's last failure on a GPU, so that the same code gets a turn next time. */
 export class Repeats {
-  #failure: { readonly hash: string; readonly lacks: number; isLatest: boolean } | undefined;
+  #failure: { readonly hash: string; readonly repeat: Repeat } | undefined;
 
   ended(code: string, outcome: CodeOutcome): void {
-    const same = this.#failureOf(code);
-    if (outcome !== 'fine') {
-      const lacks = outcome === 'lacked-memory' ? (same?.lacks ?? 0) + 1 : 0;
-      this.#failure = { hash: hashOf(code), lacks, isLatest: true };
-    } else if (same !== undefined) this.#failure = undefined;
-    else if (this.#failure !== undefined) this.#failure.isLatest = false;
+    if (outcome !== 'fine') this.#failure = { hash: hashOf(code), repeat: outcome };
+    // After an error of unknown cause, a cell in between has probably removed that cause.
+    else if (this.#failure?.repeat === 'failed' || this.repeatOf(code)) this.#failure = undefined;
   }
 
   repeatOf(code: string): Repeat | undefined {
-    const failure = this.#failureOf(code);
-    if (failure === undefined) return undefined;
-    if (failure.lacks === 0) return 'failed';
-    // A cell in between may have lowered the batch size, so that a turn would be for nothing.
-    return failure.lacks > 1 && failure.isLatest ? 'keeps-lacking-memory' : 'lacked-memory';
-  }
-
-  #failureOf(code: string) {
-    return this.#failure && this.#failure.hash === hashOf(code) ? this.#failure : undefined;
+    return this.#failure && this.#failure.hash === hashOf(code) ? this.#failure.repeat : undefined;
   }
 }
 

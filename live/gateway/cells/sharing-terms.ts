@@ -7,6 +7,10 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { isCounted, jobSharingOf, sourceOf, wantsWholeGpus } from '../kernels/request.ts';
 import { type CodeOutcome, Repeats } from './repeats.ts';
 
+/** Errors that more GPU memory would not prevent. An out-of-memory error is judged by the host. */
+const NOT_FOR_MEMORY =
+  /^(KeyboardInterrupt|(Name|UnboundLocal|Syntax|Indentation|Import|ModuleNotFound|Attribute|Type|Key|Index|FileNotFound|ZeroDivision|OutOfMemory)Error)$/;
+
 /** Tells the scheduler on what terms a cell or job shares a GPU. */
 export class SharingTerms {
   readonly #repeats = new WeakMap<LiveKernel, Repeats>();
@@ -40,7 +44,7 @@ function outcomeOf({ decision, isExhausted }: Cell, usedCuda: boolean): CodeOutc
     ename,
     nbos_exit_code: exitCode,
   } = parseObject(bytesOf(decision.reply.content)) ?? {};
-  if (ename === 'KeyboardInterrupt') return 'fine';
+  if (NOT_FOR_MEMORY.test(String(ename))) return 'fine';
   // A failed `!python train.py` leaves the status `ok`.
   return status === 'error' || exitCode !== undefined ? 'failed' : 'fine';
 }

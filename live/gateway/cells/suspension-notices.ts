@@ -1,5 +1,6 @@
 import { formatDuration } from '../../../core/config/duration.ts';
 import { type Execution, isLeasedLate, stoodStillMs } from '../../../core/state/execution.ts';
+import type { State } from '../../../core/state/state.ts';
 import { workOf } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { notice } from '../delivery/answers.ts';
@@ -26,10 +27,15 @@ interface Told {
   readonly stoppedAt: number;
   /** when the cell's latest suspension ended; undefined while the cell is suspended */
   readonly resumedAt: number | undefined;
+  /** true if the cell has waited in an allocation, and was not suspended for others */
+  readonly isForMemory: boolean;
 }
 
 const CAUTION =
   'It will continue where it stopped, but timeouts may expire and connections may close.';
+const MEMORY_ADVICE = 'It continues by itself. Interrupt it to stop waiting.';
+/** A shorter wait for memory gets no notice. */
+const MIN_MEMORY_WAIT_MS = 2_000;
 /**
  * Any error this soon after a cell resumes gets a hint that the suspension may have caused it.
  * Later errors get the hint only if they match NETWORK_ERROR.
@@ -53,6 +59,7 @@ export class SuspensionNotices {
     const turn = execution?.turn;
     if (execution === undefined || turn?.pause === undefined) return [];
     const ms = loop.now() - suspendedSince(cell, execution);
+    if (isForMemory(execution)) return memoryLines(loop.core.state, execution, ms);
     const since = isLeasedLate(execution)
       ? `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`
       : `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
@@ -87,9 +94,9 @@ export class SuspensionNotices {
     }
     const stoppedAt = suspendedSince(cell, execution);
     const sinceMs = told?.stoppedAt === stoppedAt ? now - told.at : Number.POSITIVE_INFINITY;
-    if (sinceMs < 1_000) return;
+    if (sinceMs < 1_000 || (isForMemory(execution) && now - stoppedAt < MIN_MEMORY_WAIT_MS)) return;
     const [head, ...rest] = this.linesOf(cell);
-    const text = `${rest.join(' ')}\n${CAUTION}`;
+    const text = `${rest.join(' ')}\n${isForMemory(execution) ? MEMORY_ADVICE : CAUTION}`;
     const after = kernel.line.lastOutput;
     const isLast = told?.after === after;
     // If only the duration has changed, update less often the longer the suspension lasts.
@@ -97,7 +104,15 @@ export class SuspensionNotices {
     // Jupyter cannot move or delete an output, so empty the old notice and add a new one.
     if (told !== undefined && !isLast) this.#send(kernel, cell, told.id, '', true);
     const id = `nbos-suspended-${cell.cell}-${after}`;
-    this.#told.set(cell, { text, at: now, id, after, stoppedAt, resumedAt: undefined });
+    this.#told.set(cell, {
+      text,
+      at: now,
+      id,
+      after,
+      stoppedAt,
+      resumedAt: undefined,
+      isForMemory: isForMemory(execution),
+    });
     this.#send(kernel, cell, id, `${head} ${text}`, isLast);
   }
 
@@ -107,13 +122,16 @@ export class SuspensionNotices {
     if (told === undefined) return;
     const now = this.#options.loop.now();
     const { id, stoppedAt, resumedAt = now } = told;
-    const was = `NotebookOS: this ${workOf(kernel.meta)} was suspended for ${secondsIn(resumedAt - stoppedAt)}`;
+    const time = secondsIn(resumedAt - stoppedAt);
+    const what = told.isForMemory ? `waited ${time} for GPU memory` : `was suspended for ${time}`;
+    const was = `NotebookOS: this ${workOf(kernel.meta)} ${what}`;
     if (told.resumedAt === undefined) this.#send(kernel, cell, id, `${was}.`, true);
     if (cell.decision?.type !== 'end') return;
     const reply = Buffer.from(cell.decision.reply.content);
     const [status, name, value] = ['status', 'ename', 'evalue'].map((key) => readField(reply, key));
     if (status !== 'error' || name === 'KeyboardInterrupt') return;
-    if (now - resumedAt > SOON_MS && !NETWORK_ERROR.test(`${name} ${value}`)) return;
+    const isSoon = now - resumedAt <= SOON_MS && !told.isForMemory;
+    if (!isSoon && !NETWORK_ERROR.test(`${name} ${value}`)) return;
     const hint =
       `${was}, until ${secondsIn(now - resumedAt)} before this error.\n` +
       'If a timeout expired or a connection closed meanwhile, make the code reconnect and retry.';
@@ -136,11 +154,23 @@ function suspendedSince({ beforeAdoption }: Cell, { turn }: Execution): number {
   return turn!.pause!.since - (isFirst ? (beforeAdoption?.suspensionMs ?? 0) : 0);
 }
 
+function isForMemory({ turn, reason }: Execution): boolean {
+  return turn?.awaitedMb !== undefined || reason === 'waited-for-memory';
+}
+
+function memoryLines(state: State, execution: Execution, ms: number): string[] {
+  const since = `NotebookOS: waiting ${secondsIn(ms)} so far for GPU memory that other cells hold.`;
+  if (execution.state === 'running') return [since, 'It is getting that memory.'];
+  return [since, outlookOf(state, execution)].filter(Boolean);
+}
+
 function resumedText(kernel: LiveKernel, cell: Cell, execution: Execution, now: number): string {
   const { suspendedMs = 0, suspensionMs = 0 } = cell.beforeAdoption ?? {};
   const seen = execution.suspensions === 1 ? 'once' : `${execution.suspensions} times`;
   const times = suspendedMs > suspensionMs ? `more than ${seen}` : seen;
   const total = secondsIn(suspendedMs + stoodStillMs(execution, now));
+  if (execution.reason === 'waited-for-memory')
+    return `NotebookOS: this ${workOf(kernel.meta)} waited ${total} for GPU memory.`;
   if (isLeasedLate(execution)) return `NotebookOS: got its GPUs after ${total}.`;
   return `NotebookOS: this ${workOf(kernel.meta)} was suspended ${times} for other notebooks, for ${total} in all.`;
 }

@@ -3,7 +3,7 @@ import { bitsOf } from '../../../core/state/gpu.ts';
 import { workOf } from '../../api/job-types.ts';
 
 import { streamNote } from '../../jupyter/headers.ts';
-import type { AnswerTo } from '../../wire/messages.ts';
+import type { AnswerTo, KernelPosition } from '../../wire/messages.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
@@ -64,10 +64,11 @@ export class Suspensions {
   }
 
   /**
-   * Suspends or resumes the kernel's running cell to match the scheduler's state. `isSuspended` is
-   * the cell's state on its host, and like `lateGpus` is given only when a heartbeat reports it.
+   * Suspends or resumes the kernel's running cell to match the scheduler's state. `position` is
+   * given when a heartbeat has reported the cell's state on its host.
    */
-  align(kernel: LiveKernel, isSuspended?: boolean, lateGpus?: readonly number[]): void {
+  align(kernel: LiveKernel, position?: KernelPosition): void {
+    const { isSuspended, lateGpus, awaitedMb = 0 } = position ?? {};
     const cell = kernel.running;
     if (cell?.state !== 'running' || kernel.isOver) return;
     this.#options.prompts.align(kernel);
@@ -80,9 +81,15 @@ export class Suspensions {
     if (this.#asked.has(cell)) return;
     const state = execution?.state;
     const isStopped = execution?.turn?.pause !== undefined;
-    if (state === 'suspending') this.#suspend(kernel, cell, this.#maxMb.get(cell) ?? 0);
+    const knownMb = execution?.turn?.awaitedMb;
+    const mayQueue = state === 'suspended' || (state === 'running' && !isStopped);
+    if (position !== undefined && mayQueue && awaitedMb !== (knownMb ?? 0)) {
+      const run = { execution: cell.execution, ticket: cell.ticket };
+      this.#options.loop.post({ kind: 'memory-awaited', ...run, neededMb: awaitedMb });
+    } else if (state === 'suspending') this.#suspend(kernel, cell, this.#maxMb.get(cell) ?? 0);
     else if (state !== 'suspended' && (isStopped || isSuspended)) this.#resume(kernel, cell);
-    else if (state === 'suspended' && isSuspended === false)
+    // A cell that is queued for memory keeps its process on the GPU.
+    else if (state === 'suspended' && position && !isSuspended && knownMb === undefined)
       this.#suspend(kernel, cell, Number.MAX_SAFE_INTEGER);
   }
 

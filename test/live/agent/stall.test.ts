@@ -20,9 +20,9 @@ test("the agent's stall does not count against a process that loads variables", 
   let now = 0;
   const watch = new LoadWatch({} as KernelRuntime, 60_000, () => now);
   now = 100_000;
-  watch.tick();
+  watch.tick(false);
   assert.not(watch.isStalled);
-  for (; now <= 160_000; now += 500) watch.tick();
+  for (; now <= 160_000; now += 500) watch.tick(false);
   assert.ok(watch.isStalled);
 });
 

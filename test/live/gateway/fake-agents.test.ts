@@ -30,6 +30,7 @@ const FIELDS: Record<keyof KernelPosition, 'value' | 'presence' | 'never'> = {
   hasClaim: 'value',
   isSuspended: 'value',
   exhaustedCell: 'value',
+  awaitedMb: 'value',
   lateGpus: 'value',
   wantsGpu: 'value',
   startFailure: 'value',

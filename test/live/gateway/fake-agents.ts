@@ -397,6 +397,7 @@ export class FakeAgents {
         if (run.isSuspended)
           run.suspendedMs = (run.suspendedMs ?? 0) + Date.now() - run.suspendedAt!;
         run.isSuspended = false;
+        run.awaitedMb = undefined;
         this.#realGpus?.use(host, request.kernel, run.start.devices, true);
         if (run.fails !== undefined) setImmediate(() => run.end(run.fails!));
         return { isResumed: true };

@@ -48,6 +48,8 @@ export interface FakeRun {
   /** when it was last suspended, and the total length of the suspensions that have ended */
   suspendedAt?: number;
   suspendedMs?: number;
+  /** set while an allocation waits for its turn */
+  awaitedMb?: number | undefined;
   /** how it ends once it is resumed */
   fails?: boolean;
   /** set for the cell of a job */
@@ -140,6 +142,7 @@ export function reportOf(kernel: string, group: FakeGroup, member: number): Kern
     ...(group.run?.start.executor === member && {
       suspendedMs: group.run.suspendedMs ?? 0,
       ...(group.run.start.claim && { hasClaim: true }),
+      ...(group.run.awaitedMb && { awaitedMb: group.run.awaitedMb }),
     }),
   };
 }

@@ -18,6 +18,7 @@ function deltaOf(name: string, version: number): Delta {
  * Runs a cell as kernels in memory do: `print N` says N lines, `fail` raises, `hang` waits for an
  * interrupt, `slow MS` takes that long, `set NAME` leaves a variable. Jobs: `FakeCommand`.
  * `undo NAME` takes back the last cell if that was `spoil NAME`, which is like `set`, or else fails.
+ * `slow MS MB` first waits in an allocation for that much, if it shares a GPU.
  * `say` takes its outputs, `ended` its END.
  */
 export function runCell(
@@ -28,11 +29,11 @@ export function runCell(
 ): void {
   const { submit } = group.log.open.get(start.cell)!;
   const { code } = JSON.parse(submit.content) as { code: string };
-  const [word, argument] = code.split('\n').at(-1)!.split(' ');
+  const [word, argument, awaitedMb] = code.split('\n').at(-1)!.split(' ');
   group.nextOutput = Math.max(group.nextOutput, start.firstOutput ?? 0);
   const end = (failed: boolean): void => {
     if (group.run?.start !== start) return;
-    if (group.run.isSuspended) {
+    if (group.run.isSuspended || (group.run.awaitedMb && !failed)) {
       group.run.fails ||= failed;
       return;
     }
@@ -69,6 +70,8 @@ export function runCell(
     });
   };
   group.run = { start, end, isSuspended: false };
+  if (word === 'slow' && awaitedMb && start.claim?.mayQueue)
+    group.run.awaitedMb = Number(awaitedMb);
   say('status', { execution_state: 'busy' });
   say('execute_input', { code, execution_count: start.count });
   if (word === 'print')

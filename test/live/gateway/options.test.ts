@@ -40,7 +40,11 @@ const PARTS = [
 
 test('no two options have one name', () => {
   const names = [OPTIONS, ...PARTS].flatMap((part) => Object.keys(part));
-  assert.equal([...new Set(names)], names);
+  // The simulator honours this option of a host, with another default.
+  assert.equal(
+    names.filter((name, at) => names.indexOf(name) !== at),
+    ['askForRoom'],
+  );
 });
 
 test('each limit has a meaning, and a unit unless it counts things', () => {

@@ -8,12 +8,9 @@ import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import {
-  MAX_REQUESTS_PER_MINUTE,
-  type MakeGpuRoom,
-  RoomChannel,
-} from '../../../live/agent/kernel/room/channel.ts';
+import { MAX_REQUESTS_PER_MINUTE, RoomChannel } from '../../../live/agent/kernel/room/channel.ts';
 import { FLAGS, roomLibrary } from '../../../live/agent/kernel/room/library.ts';
+import type { MakeGpuRoom } from '../../../live/agent/kernel/room/request.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 
@@ -74,7 +71,7 @@ const check = (name: string, body: () => Promise<void>) => testWithPart(test, MI
 
 check('only a repeated failure asks, and each caller keeps its own runtime', async () => {
   const asked: number[] = [];
-  const { channel, top, printed } = await open(async (mb) => {
+  const { channel, top, printed } = await open(async ({ mb }) => {
     asked.push(mb);
     writeFileSync(join(top, 'room'), '');
     return true;
@@ -86,12 +83,12 @@ check('only a repeated failure asks, and each caller keeps its own runtime', asy
 
 check('a refusal, a failure, an empty promise or no agent leaves the usual error', async () => {
   const asked: number[] = [];
-  const { channel, printed } = await open(async (mb) => {
-    asked.push(mb);
+  const { channel, printed } = await open(async ({ mb, extraMb = 0 }) => {
+    asked.push(mb + extraMb);
     return mb === 4 ? Promise.reject(new Error('broken')) : mb >= 5;
   });
   assert.is(await printed('*map(new.twice, (2, 3, 4))'), '2 2 2');
-  assert.equal(asked, [3, 4, 5, 132, 516]);
+  assert.equal(asked, [3, 4, 5, 133, ...new Array(18).fill(517)]);
   await channel.close();
   assert.is(await printed('new.twice(2), new.twice(1)'), '2 13');
 });
@@ -99,7 +96,7 @@ check('a refusal, a failure, an empty promise or no agent leaves the usual error
 check('an interrupt ends the wait, by its signal or through the agent', async () => {
   for (const way of ['signal', 'agent']) {
     let withdrawn: Promise<unknown> | undefined;
-    const { channel, run } = await open(async (_, signal) => {
+    const { channel, run } = await open(async ({ signal }) => {
       withdrawn = once(signal, 'abort');
       // A signal that arrives before the process waits does not end the wait.
       const interrupt = () =>
@@ -120,7 +117,7 @@ check('malformed requests, and those above the limit, do not reach the ledger', 
   let asked = 0;
   const { channel, top, printed } = await open(async () => ++asked < 0);
   symlinkSync(channel.path, join(top, 's'));
-  for (const request of ['-1\n', '\n', '17 5\n', '9'.repeat(999)]) {
+  for (const request of ['-1\n', '\n', '17\n', '17 5\n', '9'.repeat(999)]) {
     const link = connect(join(top, 's')).resume();
     link.write(request);
     await once(link, 'close');

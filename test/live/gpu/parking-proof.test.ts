@@ -92,7 +92,7 @@ test('a shared cell starts beside a trial, which ends if an allocation fails', (
     ann.take(1, [0], SHARED);
     await ann.open!(1, [0]);
     assert.is(await after(0), 'trying');
-    assert.ok(await ann.makeRoom(8_000, new AbortController().signal));
+    assert.is(await ann.makeRoom({ mb: 8_000, signal: new AbortController().signal }), 'made');
     assert.is(await after(0), 'off');
     assert.is(await after(20_000), 'on');
   }));

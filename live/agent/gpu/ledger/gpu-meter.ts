@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import { withMarginMb } from '../../../../core/gpus/booking.ts';
 import type { GpuMemory } from '../../../../core/state/gpu.ts';
 import type { Outsider } from '../../../wire/gpu-memory.ts';
 
@@ -117,6 +118,12 @@ export class GpuMeter {
         .filter(({ pid }) => this.#earlier[gpu]?.outsiders?.some((each) => each.pid === pid))
         .slice(0, MAX_LISTED_OUTSIDERS),
     );
+  }
+
+  /** Whether kernels can have clearly more memory on another GPU of the host than on this one. */
+  hasRoomierGpu(gpu: number): boolean {
+    const usableMb = this.gpus().map(({ memoryMb, outsideMb }) => memoryMb - outsideMb);
+    return withMarginMb(usableMb[gpu] ?? Infinity) < Math.max(...usableMb);
   }
 
   /** Whether the last two readings were equal. */

@@ -45,6 +45,8 @@ export class HostGpus {
   readonly #leases = new Map<string, Lease>();
   /** By kernel id: the GPU lease that its cell gave up when suspended, and needs back to resume. */
   readonly #suspended = new Map<string, Lease>();
+  /** By kernel id: the memory that its cell waits for in an allocation, with what it holds. */
+  readonly #awaited = new Map<string, number>();
   readonly #processes = new Map<string, ProcessRecord>();
   /** by kernel: all devices ever leased to its process, and those of the latest lease */
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
@@ -159,7 +161,7 @@ export class HostGpus {
       other.kernel !== kernel &&
       !(other.shared && asked.shared) &&
       other.devices.some((id) => gpus.includes(id));
-    if (this.leases.some(excludes)) return false;
+    if (this.#workingLeases().some(excludes)) return false;
     const isFraction = asked.shared && asked.claim === undefined;
     const fits = isFraction && gpus.every((id) => this.#choice.hasRoom(id, kernel, asked));
     if (fits || gpus.length === 0) return true;
@@ -168,9 +170,14 @@ export class HostGpus {
     return !isFraction && steps.length + blockers.length === 0;
   }
 
+  /** The leases without those of cells that wait for memory, which give way like idle kernels. */
+  #workingLeases(): Lease[] {
+    return this.leases.filter(({ kernel }) => !this.#awaited.has(kernel));
+  }
+
   /** The host as the planner sees it, for a handover of these GPUs. */
   view(gpus: readonly number[]): GpuHost<KernelOnGpus> {
-    const { leases } = this;
+    const leases = this.#workingLeases();
     const kernels = new Set([...this.#processes.keys(), ...leases.map(({ kernel }) => kernel)]);
     const isAffected = (ids: readonly number[]): boolean => ids.some((id) => gpus.includes(id));
     let parkedBudgetMb = this.#parkedMb ?? -1;
@@ -185,7 +192,7 @@ export class HostGpus {
       if (cards.length === 0) return { ...proc, isBusy };
       if (this.requests.wayOut(kernel) === 'park' && !isAffected(cards))
         parkedBudgetMb -= proc.keptMb;
-      return { ...proc, state: 'resident', cards, claim };
+      return { ...proc, state: 'resident', cards, claim, isBusy: this.#awaited.has(kernel) };
     });
     const parkedMoves = this.#memory.moves === true;
     return { gpus: this.#measured, processes, parkedBudgetMb, parkedMoves };
@@ -335,7 +342,7 @@ export class HostGpus {
     const proc = this.#processes.get(kernel)!;
     for (const other of this.#displaced({ ...proc, canRestart: false }, proc) ?? [])
       this.requests.ask(other.kernel, 'restart', '');
-    proc.state = 'parked';
+    this.parked(kernel);
     return lease.devices;
   }
 
@@ -355,8 +362,29 @@ export class HostGpus {
     const needed = this.#processes.get(kernel)?.cards ?? lease.devices;
     if (!this.#clear(kernel, needed, lease)) return undefined;
     this.#suspended.delete(kernel);
+    this.#awaited.delete(kernel);
     this.#leases.set(keyOf(kernel, cell), { ...lease, at: performance.now() });
     return lease.devices;
+  }
+
+  /** The kernel's cell begins to wait in an allocation, until its process can have `needMb`. */
+  beginWait(kernel: string, needMb: number): void {
+    this.#awaited.set(kernel, needMb);
+    this.describe(kernel, {});
+  }
+
+  /** Returns whether the cell was waiting. With a `claim`, the scheduler has given it its turn. */
+  endWait(kernel: string, claim?: MemoryClaim): boolean {
+    if (!this.#awaited.delete(kernel)) return false;
+    this.requests.dropRequest(kernel);
+    for (const [key, lease] of this.#leases)
+      if (lease.kernel === kernel && claim !== undefined)
+        this.#leases.set(key, { ...lease, claim, at: performance.now() });
+    return true;
+  }
+
+  awaitedMb(kernel: string): number {
+    return this.#awaited.get(kernel) ?? 0;
   }
 
   isSuspended(kernel: string): boolean {
@@ -395,6 +423,8 @@ export class HostGpus {
     // A library that reports more than the driver's figure has grown since that reading.
     if (usedMb > Math.max(proc.usedMb, proc.heldMb ?? 0)) proc.heldMb = undefined;
     Object.assign(proc, facts);
+    // A library empties its cache before it asks for room.
+    if (this.#awaited.has(kernel)) Object.assign(proc, { cacheMb: 0, canRestart: false });
     proc.keptMb = proc.heldMb ?? proc.usedMb + proc.cards.length * this.#memory.contextMb;
     // The kernel's own code can forge the size of its cache.
     proc.cacheMb &&= proc.cards.length === 1 ? Math.min(proc.cacheMb, proc.keptMb) : 0;
@@ -444,6 +474,7 @@ export class HostGpus {
     this.unbind(kernel);
     this.requests.forget(kernel);
     this.#suspended.delete(kernel);
+    this.#awaited.delete(kernel);
   }
 
   /**

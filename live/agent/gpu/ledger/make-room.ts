@@ -1,13 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { contextMbOf, roomMb, SHORT_CELL_MS } from '../../../../core/gpus/booking.ts';
+import { isWorthQueuing } from '../../../../core/allocation/handover.ts';
+import { contextMbOf, roomMb, SHORT_CELL_MS, UNUSABLE_MB } from '../../../../core/gpus/booking.ts';
 import { isShareable } from '../../../../core/state/gpu.ts';
+import type { RoomRequest } from '../../kernel/room/request.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpus } from './host-gpus.ts';
 
 const POLL_MS = 200;
 /** The room stays booked until the repeated allocation shows in a reading. */
 const BOOKED_MS = 2_000;
-/** The longest wait for neighbours to give way. One that must end first saves its variables. */
+/** The longest wait for idle neighbours to give way. One that must end first saves its variables. */
 const MAX_GIVING_WAY_MS = 300_000;
 
 export interface RoomParts {
@@ -15,74 +17,150 @@ export interface RoomParts {
   readonly meter: GpuMeter;
   /** Resolves after a fresh reading of the driver. */
   read(): Promise<void>;
+  /** Sends a heartbeat now. */
+  announce(): void;
 }
 
-/** `soon`: a neighbour's short cell has the memory, or the driver has yet to free it. */
-type Progress = 'free' | 'giving-way' | 'soon' | 'never';
+export interface Allocation extends RoomRequest {
+  /** Whether the allocation belongs to a cell that is still in progress, and so can be queued. */
+  isInCell?(): boolean;
+}
 
 /**
- * Makes room for an allocation of `neededMb` that has failed in one of the kernel's processes.
- * With 0, the room is for a CUDA context that one of them is about to create.
- * Resolves true if the allocation should be tried again. Never rejects for an abort.
+ * - `made`: the allocation should be tried again
+ * - `too-large`: it would also fail without other kernels on the GPU
+ * - `refused`: other kernels keep the memory, or the request was withdrawn
  */
-export async function makeRoom(
-  parts: RoomParts,
-  kernel: string,
-  neededMb: number,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const giveUpAt = performance.now() + MAX_GIVING_WAY_MS;
-  let patientUntil = performance.now() + SHORT_CELL_MS;
+export type Room = 'made' | 'too-large' | 'refused';
+
+/** `soon`: a neighbour's short cell has the memory, or the driver has yet to free it. */
+type Progress = Room | 'giving-way' | 'soon' | 'short';
+
+/**
+ * Makes room for an allocation that has failed in one of the kernel's processes. Idle neighbours
+ * give way. If other cells hold the memory, the kernel's cell waits for its turn.
+ */
+export async function makeRoom(parts: RoomParts, kernel: string, asked: Allocation): Promise<Room> {
+  const { gpus } = parts;
   try {
-    while (!signal.aborted && performance.now() < giveUpAt) {
-      await parts.read();
-      if (signal.aborted) return false;
-      // The process stands still now, and asks again if the allocation fails after it has resumed.
-      if (parts.gpus.isSuspended(kernel)) return true;
-      // A process that waits here holds its allocator's lock, and so cannot give way. Two such
-      // processes would wait for each other, so the one that was asked first takes the error.
-      const isInTheWay = parts.gpus.requests.wayOut(kernel) !== undefined;
-      if (isInTheWay && parts.gpus.leasedTo(kernel).length === 0) return false;
-      const progress = advance(parts, kernel, neededMb || contextMbOf(parts.meter));
-      if (progress === 'free') return true;
-      if (progress === 'giving-way')
-        patientUntil = Math.max(patientUntil, performance.now() + BOOKED_MS);
-      else if (progress === 'never' || performance.now() >= patientUntil) return false;
-      await sleep(POLL_MS);
+    for (let hasQueued = false; ; hasQueued = true) {
+      const room = await askIdleNeighbours(parts, kernel, asked, hasQueued);
+      gpus.requests.withdraw(kernel);
+      if (room !== 'short') return room;
+      const needMb = (gpus.keptBy(kernel)?.keptMb ?? 0) + sizeMb(parts, asked);
+      if (!gpus.isSuspended(kernel) && !mayQueue(gpus, kernel, asked, needMb, hasQueued))
+        return 'refused';
+      await awaitTurn(parts, kernel, asked, needMb + (asked.extraMb ?? 0));
     }
-    return false;
   } finally {
-    parts.gpus.requests.withdraw(kernel);
+    gpus.requests.withdraw(kernel);
+    if (gpus.endWait(kernel)) parts.announce();
   }
 }
 
-function advance({ gpus, meter }: RoomParts, kernel: string, neededMb: number): Progress {
+function sizeMb({ meter }: RoomParts, { mb }: Allocation): number {
+  return mb || contextMbOf(meter) + UNUSABLE_MB;
+}
+
+async function askIdleNeighbours(
+  parts: RoomParts,
+  kernel: string,
+  asked: Allocation,
+  hasQueued: boolean,
+): Promise<Room | 'short'> {
+  const { gpus } = parts;
+  const giveUpAt = performance.now() + MAX_GIVING_WAY_MS;
+  let patientUntil = performance.now() + (hasQueued ? BOOKED_MS : SHORT_CELL_MS);
+  for (let looks = 0; !asked.signal.aborted && performance.now() < giveUpAt; looks++) {
+    await parts.read();
+    if (asked.signal.aborted) break;
+    if (gpus.isSuspended(kernel)) return 'short';
+    // A process that waits here holds its allocator's lock, and so cannot give way between cells.
+    // Two such processes would wait for each other, so the first to be asked takes the error.
+    if (gpus.requests.wayOut(kernel) !== undefined && gpus.leasedTo(kernel).length === 0) break;
+    const progress = advance(parts, kernel, asked, looks === 0 && !hasQueued);
+    if (progress === 'giving-way')
+      patientUntil = Math.max(patientUntil, performance.now() + BOOKED_MS);
+    else if (progress !== 'soon') return progress;
+    else if (performance.now() >= patientUntil) return 'short';
+    await sleep(POLL_MS);
+  }
+  return 'refused';
+}
+
+function advance(
+  parts: RoomParts,
+  kernel: string,
+  asked: Allocation,
+  isFirstLook: boolean,
+): Progress {
+  const { gpus, meter } = parts;
   const lease = gpus.leases.find((each) => each.kernel === kernel);
   const [gpu = -1, another] = lease?.devices ?? gpus.occupiedBy(kernel);
   const isShared = another === undefined && (lease === undefined || lease.claim !== undefined);
-  if (!isShared || !meter.isCurrent || !isShareable(meter.gpus()[gpu])) return 'never';
-  const needMb = meter.heldMb(kernel, gpu) + neededMb;
+  if (!isShared || !meter.isCurrent || !isShareable(meter.gpus()[gpu])) return 'refused';
+  // A suspended cell has its lease back, and is being restored.
+  if (lease !== undefined && gpus.keptBy(kernel)?.state === 'parked') return 'giving-way';
+  const heldMb = meter.heldMb(kernel, gpu);
+  const usableMb = roomMb({ gpus: meter.gpus(), processes: [] }, gpu);
+  const { extraMb = 0 } = asked;
+  // Without neighbours, only the allocator's own overhead can have caused another failure.
+  const hasFailedAlone = extraMb > 0 && isFirstLook && heldMb + meter.freeMb(gpu) >= usableMb;
+  if (heldMb + sizeMb(parts, asked) > usableMb || hasFailedAlone) return 'too-large';
+  const needMb = Math.min(usableMb, heldMb + sizeMb(parts, asked) + extraMb);
   const claim = { needMb, spareMb: 0 };
   const forAll = gpus.plan(kernel, [gpu], claim);
   const { steps, isShort } = forAll.isShort
     ? gpus.plan(kernel, [gpu], claim, gpus.certainView(kernel, gpu))
     : forAll;
   gpus.requests.withdraw(kernel);
-  if (isShort) return fitsAfterShortCells(gpus, kernel, gpu, needMb) ? 'soon' : 'never';
+  if (isShort) return fitsAfterShortCells(gpus, kernel, gpu, needMb) ? 'soon' : 'short';
   // Work between cells has passed no queue, so no process is ended for it.
-  if (lease === undefined && steps.some(({ kind }) => kind === 'end')) return 'never';
+  if (lease === undefined && steps.some(({ kind }) => kind === 'end')) return 'refused';
   if (lease !== undefined) lease.room = { needMb, until: performance.now() + BOOKED_MS };
   gpus.requests.perform(kernel, steps);
   if (steps.length > 0) return 'giving-way';
-  return meter.freeMb(gpu) >= neededMb ? 'free' : 'soon';
+  return heldMb + meter.freeMb(gpu) >= needMb ? 'made' : 'soon';
 }
 
 function fitsAfterShortCells(gpus: HostGpus, kernel: string, gpu: number, needMb: number): boolean {
-  const others = gpus.leases.filter((each) => each.kernel !== kernel && each.devices.includes(gpu));
+  const others = gpus.leases.filter(
+    (each) =>
+      each.kernel !== kernel && each.devices.includes(gpu) && gpus.awaitedMb(each.kernel) === 0,
+  );
   const long = others.filter(({ at }) => performance.now() - at >= SHORT_CELL_MS);
   const host = gpus.certainView(kernel, gpu);
   const processes = host.processes.filter((proc) =>
     long.some((each) => each.kernel === proc.kernel),
   );
   return long.length < others.length && roomMb({ ...host, processes }, gpu) >= needMb;
+}
+
+function mayQueue(
+  gpus: HostGpus,
+  kernel: string,
+  { isInCell }: Allocation,
+  needMb: number,
+  hasQueued: boolean,
+): boolean {
+  const lease = gpus.leases.find((each) => each.kernel === kernel);
+  if (!lease?.claim?.mayQueue || !isInCell?.()) return false;
+  const gpu = lease.devices[0]!;
+  const host = gpus.certainView(kernel, gpu);
+  const own = host.processes.find((each) => each.kernel === kernel)!;
+  return isWorthQueuing(host, own, gpu, needMb, hasQueued);
+}
+
+/** Waits in the scheduler's queue until the cell is resumed, or has ended. */
+async function awaitTurn(
+  { gpus, announce }: RoomParts,
+  kernel: string,
+  { signal, isInCell }: Allocation,
+  needMb: number,
+): Promise<void> {
+  gpus.beginWait(kernel, needMb);
+  announce();
+  const isWaiting = (): boolean => gpus.awaitedMb(kernel) > 0 && isInCell?.() === true;
+  while (!signal.aborted && (isWaiting() || gpus.isSuspended(kernel))) await sleep(POLL_MS);
+  gpus.endWait(kernel);
 }

@@ -1,10 +1,7 @@
-import { CONTEXT_ROOM_MB, roomMb } from '../../../../core/gpus/booking.ts';
+import { RESERVE_MB, roomMb } from '../../../../core/gpus/booking.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpus } from './host-gpus.ts';
 import type { SharedGpus } from './shared-gpus.ts';
-
-/** cuBLAS, cuDNN, NCCL and a kernel's first launch take up to this much without asking for room. */
-export const RESERVE_MB = CONTEXT_ROOM_MB;
 
 /**
  * Asks idle processes to empty their caches, and then to park, on each GPU where a running cell has
@@ -17,14 +14,20 @@ export function keepReserve(gpus: HostGpus, shared: SharedGpus, meter: GpuMeter)
     gpus.requests.withdraw(asker);
     const lacksMb = RESERVE_MB - meter.freeMb(gpu);
     if (lacksMb <= 0) continue;
-    const kernel = gpus.leasing(gpu).find((id) => shared.leaseOf(id) && meter.heldMb(id, gpu) > 0);
+    const isWaiting = (id: string): boolean => gpus.awaitedMb(id) > 0;
+    const kernel = gpus
+      .leasing(gpu)
+      .find((id) => shared.leaseOf(id) && meter.heldMb(id, gpu) > 0 && !isWaiting(id));
     // A process that is already giving way may free enough.
     const isChanging = gpus.residentsOn(gpu).some((id) => gpus.requests.wayOut(id) !== undefined);
     if (kernel === undefined || isChanging) continue;
     const all = gpus.view([gpu]);
-    // Parking would stall a thread that works, and the process would return at once.
+    // Parking would stall a thread that works, and the process would return at once. It would also
+    // delay a cell that waits for memory.
     const processes = all.processes.map((each) =>
-      shared.hasActivity(each.kernel) ? { ...each, canPark: false } : each,
+      shared.hasActivity(each.kernel) || isWaiting(each.kernel)
+        ? { ...each, canPark: false }
+        : each,
     );
     const host = { ...all, processes };
     const own = processes.find((each) => each.kernel === kernel);

@@ -92,20 +92,24 @@ export class SharedGpus {
   }
 
   /**
-   * The cap on this kernel's GPU memory, which protects earlier cells on the same GPU.
+   * The cap on this kernel's GPU memory. An allocation above the cap fails without asking for room.
+   * So where cells can wait for memory, the cap protects only what a cell has booked explicitly.
    *
-   * Cells younger than `SHORT_CELL_MS` normally do not lower the cap, because a failed allocation
-   * can wait for them to end. But if a neighbour has yet to allocate memory that it was promised,
-   * this kernel would take that memory instead of waiting. The cap then subtracts the memory of all
+   * Elsewhere it protects earlier cells, once they are older than `SHORT_CELL_MS`. While a
+   * neighbour has yet to allocate memory that it was promised, the cap subtracts the memory of all
    * other running cells, and of idle processes that cannot be evicted.
    */
-  limitMb(kernel: string): number | undefined {
+  limitMb(kernel: string, asksForRoom: boolean): number | undefined {
     const own = this.leaseOf(kernel);
     if (own === undefined) return undefined;
     const { leases } = this.#gpus;
     const gpu = own.devices[0]!;
     const now = performance.now();
-    const others = leases.filter((each) => each !== own && each.devices.includes(gpu));
+    const mayWait = asksForRoom && own.claim!.mayQueue === true;
+    const others = leases.filter(
+      (each) =>
+        each !== own && each.devices.includes(gpu) && !(mayWait && this.#hasNoUnusedBooking(each)),
+    );
     if (others.length === 0) return undefined;
     const { gpus, processes: all } = this.#gpus.certainView(kernel, gpu);
     const hasOpenPromise = others.some(
@@ -127,6 +131,11 @@ export class SharedGpus {
       this.#meter.heldMb(kernel, gpu),
     );
     return Math.max(0, leftMb - (this.#meter.contextMb ?? 0));
+  }
+
+  #hasNoUnusedBooking({ kernel, claim, devices }: Lease): boolean {
+    if (claim === undefined) return false;
+    return claim.forMs !== undefined || claim.needMb <= this.#meter.heldMb(kernel, devices[0]!);
   }
 
   /** The memory that other kernels use or were promised on the GPU of the kernel's shared lease. */
@@ -168,7 +177,7 @@ export class SharedGpus {
     const shares = this.#habits.get(kernel)?.shares === true;
     const { steps, blockers } = this.#gpus.plan(kernel, cards, shares ? claim : undefined);
     const givesWay = (other: string): boolean =>
-      !this.hasActivity(other) && sinceMs(other) >= idleMs;
+      !this.hasActivity(other) && this.#gpus.awaitedMb(other) === 0 && sinceMs(other) >= idleMs;
     return (
       blockers.length === 0 && steps.every(({ kind, of }) => kind !== 'end' && givesWay(of.kernel))
     );

@@ -5,15 +5,13 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import type { Log, StateFolders } from '../place.ts';
 import { roomLibrary } from './library.ts';
+import type { MakeGpuRoom } from './request.ts';
 
 const SOCKET = 'gpu-room';
 const MAX_CONNECTIONS = 16;
 export const MAX_REQUESTS_PER_MINUTE = 60;
-/** A backstop: the ledger has its own, shorter limits for each kind of wait. */
-const MAX_WAIT_MS = 300_000;
-
-/** Frees `mb` on the kernel's GPU, or with 0 enough for a CUDA context. False if it cannot. */
-export type MakeGpuRoom = (mb: number, signal: AbortSignal) => Promise<boolean>;
+/** A process that has connected sends its request at once. */
+const MAX_SILENCE_MS = 10_000;
 
 /**
  * The socket on which one kernel's processes ask for GPU memory (see helper/ask_for_room.c). It
@@ -75,7 +73,7 @@ export class RoomChannel {
 
   #serve(link: Socket): void {
     const gone = new AbortController();
-    const timer = setTimeout(() => link.destroy(), MAX_WAIT_MS);
+    const timer = setTimeout(() => link.destroy(), MAX_SILENCE_MS);
     this.#links.add(link);
     link.on('error', () => link.destroy());
     link.on('close', () => {
@@ -85,9 +83,11 @@ export class RoomChannel {
     });
     link.once('data', (request) => {
       link.on('data', () => link.destroy());
-      const mb = Number(/^(\d{1,9})\n$/.exec(request.toString('latin1'))?.[1]);
-      if (Number.isNaN(mb) || !this.#admit()) return void link.destroy();
-      this.#queue(() => !gone.signal.aborted && this.#makeRoom(mb, gone.signal)).then(
+      clearTimeout(timer);
+      const sizes = /^(\d{1,9})\+(\d{1,4})\n$/.exec(request.toString('latin1'));
+      if (sizes === null || !this.#admit()) return void link.destroy();
+      const asked = { mb: Number(sizes[1]), extraMb: Number(sizes[2]), signal: gone.signal };
+      this.#queue(() => !gone.signal.aborted && this.#makeRoom(asked)).then(
         (hasRoom) => link.end(hasRoom ? 'y' : 'n'),
         (err) => {
           if (!gone.signal.aborted) this.#log.warn({ err }, 'no room was made on a GPU');

@@ -62,6 +62,9 @@ def measure(held_mb: int) -> dict:
     reason = why_not_park_now()
     if not CARDS.has_started or CARDS.is_parked or CARDS.driver is None:
         used = CARDS.used_bytes
+    elif CARDS.lease and held_mb:
+        # Asking PyTorch would block while one of the cell's allocations waits for room.
+        used = held_mb << 20
     elif (used := CARDS.own_bytes()) is None:
         used = CARDS.driver.synchronize(waits=False)[1]
     # An idle process empties its caches first, so `prepare` judges its size.

@@ -426,7 +426,7 @@ export class Swarm {
 
   #run(notebook: Notebook): void {
     const set = `set v${notebook.cells.length}`;
-    const codes = [set, set, set, 'print 3', 'fail', `slow ${this.#draw(30)}`, 'hang'];
+    const codes = [set, set, set, 'print 3', 'fail', slowCode(this.#draw(30)), 'hang'];
     const code = codes[this.#draw(codes.length)]!;
     notebook.run(this.#isFairShare ? this.#hinted(code) : code);
   }
@@ -861,4 +861,9 @@ export class Swarm {
     const isSmall = (): boolean => state.up.length <= 3 && state.draining.length === 0;
     await this.#until(isSmall, 'no more hosts than replicas are in use');
   }
+}
+
+/** On a shared GPU, every third slow cell also waits in an allocation. */
+function slowCode(ms: number): string {
+  return ms % 3 === 0 ? `slow ${ms} ${400 * (ms + 1)}` : `slow ${ms}`;
 }
