@@ -170,14 +170,28 @@ async function simulations(
       ...(part.events.some(({ kind }) => kind === 'cards-kept') ? {} : { gpuMemory: 'reloaded' }),
       // Vary only the latency seed: the scheduler's own random choices stay as in the live run.
       latencySeed: draw,
-      // For a fixed cluster, simulate as many hosts as were up at once in the live run.
-      ...(part.config.fixed ? { hosts: Math.max(1, mostHosts(part.events)) } : {}),
+      ...(part.config.fixed && clusterOf(part)),
     };
     const config = configFor(policy, part.config, fitted, asLive);
     const { summary } = await simulate({ trace, policy, config, counts, signal });
     summaries.push(summary);
   }
   return summaries;
+}
+
+/** As many hosts as were up at once in the live run, of the kinds that they described. */
+function clusterOf({ config, events }: JournalPart): PartialConfig {
+  const hosts = Math.max(1, mostHosts(events));
+  const described = events.flatMap((event) => (event.kind === 'host-up' && event.described) || []);
+  const kinds = new Set(described.map((type) => JSON.stringify(type)));
+  // The journal does not say which host has come back, so only one kind can be counted.
+  const hasOneKind = kinds.size === 1 && config.hostTypes.length === 0;
+  return {
+    hosts,
+    // A live site starts kernels with fewer replicas until more hosts have joined.
+    replicas: Math.min(config.replicas, hosts),
+    ...(hasOneKind && { hostTypes: [{ ...described[0]!, maxHosts: hosts }] }),
+  };
 }
 
 /**

@@ -105,6 +105,8 @@ export interface Workload extends Omit<PlayerReport, 'rows' | 'isFirst' | 'outco
   comparison?: Comparison | undefined;
   /** timeline rows by session id; included only when a single workload is requested */
   rows?: Readonly<Record<string, SessionRow>>;
+  /** the report and CSV files that can be downloaded; included like `rows` */
+  files?: readonly string[];
 }
 
 /** Body of the request that starts replaying a trace. */

@@ -1,6 +1,7 @@
-# Prometheus, alerts, Grafana and logs beside `nbos up` on one machine with Docker:
+# Prometheus, alerts, Grafana and logs on the gateway's machine, with Docker:
 #
-#   export NBOS_PORT=… NBOS_TOKEN=… # `nbos up` prints both
+#   export NBOS_PORT=… NBOS_TOKEN=… # the site's port, and an administrator's token
+#   export NBOS_SCHEME=https NBOS_DATA=/var/lib/nbos   # after `nbos install`; not for `nbos up`
 #   export GRAFANA_PASSWORD=…       # of Grafana's user "admin"
 #   export ALERT_WEBHOOK=https://…  # where alerts go
 #   docker compose -f live/monitoring/compose.yml up -d
@@ -95,8 +96,8 @@ volumes:
 configs:
   targets:
     content: |
-      - targets: ["gateway:${NBOS_PORT:?the port of `nbos up`}"]
-        labels: {__scheme__: http}
+      - targets: ["gateway:${NBOS_PORT:?the port of the site}"]
+        labels: {__scheme__: "${NBOS_SCHEME:-http}"}
 
 secrets:
   nbos_token: {environment: NBOS_TOKEN}

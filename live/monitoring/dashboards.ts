@@ -153,7 +153,9 @@ const HEALTH: Board = {
       { title: 'Hosts', description: 'Registered hosts include released and drained ones.' },
       ['nbos_hosts', 'registered'],
       ['nbos_hosts_up', 'in service'],
+      ['nbos_hosts_wanted', 'wanted'],
       ['sum(nbos_host_lost)', 'lost'],
+      ['sum(nbos_host_absent) or vector(0)', 'absent since the start'],
       ['sum(nbos_host_reaches_standby) or vector(0)', 'reach a standby gateway'],
     ),
     graph(

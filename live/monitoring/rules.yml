@@ -26,7 +26,8 @@ groups:
             connect to its `--listen` port, and that their `--join` names it correctly.
 
       - alert: NbosNoHosts
-        expr: nbos_hosts_up == 0
+        # A site that rents all its machines wants none while it is idle.
+        expr: nbos_hosts_up == 0 unless nbos_hosts_wanted == 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -43,6 +44,26 @@ groups:
           runbook: >-
             Is the machine up, and does its agent run? Start the agent with its old data directory, and
             its replicas catch up. If the machine is gone for good: `nbos hosts revoke {{ $labels.host }}`.
+
+      - alert: NbosHostAbsent
+        expr: nbos_host_absent == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Host {{ $labels.host }} has not connected since the gateway started.
+          runbook: >-
+            Is the machine up, and does its agent run? After a power cut, check its mounts.
+            If the machine is gone for good: `nbos hosts revoke {{ $labels.host }}`.
+
+      - alert: NbosRentedMachineNotReleased
+        expr: nbos_rented_machines{state="releasing"} > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "Rented machines that cannot be deleted, and are still billed: {{ $value }}."
+          runbook: >-
+            `nbos hosts` shows the error of the renting program, such as expired credentials. The
+            gateway keeps trying. Meanwhile, delete the machines in your cloud's console.
 
       - alert: NbosGpuOutOfUse
         expr: nbos_host_gpus_unfit > 0

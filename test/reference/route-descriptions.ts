@@ -283,6 +283,9 @@ const REPLAYS: Descriptions = {
     body: workloads.START,
   },
   'GET /nbos/workloads/{name}': { summary: 'One replay, with its rows', returns: 'Workload' },
+  'GET /nbos/workloads/{name}/files/{file}': {
+    summary: "Download a finished replay's report or one of its CSV files",
+  },
   'PATCH /nbos/workloads/{name}': {
     summary: 'Pause, stop or change speed',
     returns: 'Workload',

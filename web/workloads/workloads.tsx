@@ -1,3 +1,4 @@
+import { Fragment } from 'preact';
 import type { Workload } from '../../live/api/workload-types.ts';
 import { status } from '../follow.ts';
 import { GpuChart, hours, Sessions } from './charts.tsx';
@@ -89,7 +90,7 @@ function Row(workload: Workload) {
 }
 
 function Details(workload: Workload) {
-  const { name, trace, atMs, speed, comparison } = workload;
+  const { name, trace, atMs, speed, comparison, files = [] } = workload;
   return (
     <div class="details">
       <h3>
@@ -105,6 +106,19 @@ function Details(workload: Workload) {
       )}
       <GpuChart {...workload} />
       <Sessions {...workload} />
+      {files.length > 0 && (
+        <p>
+          Download:
+          {files.map((file) => (
+            <Fragment key={file}>
+              {' '}
+              <a href={`nbos/workloads/${name}/files/${file}`} download>
+                {file}
+              </a>
+            </Fragment>
+          ))}
+        </p>
+      )}
       {comparison !== undefined && (
         <>
           <h3>Live compared with simulated</h3>

@@ -1,18 +1,31 @@
 import type { Registry } from 'prom-client';
 import type { ControlPlane } from '../control-plane.ts';
+import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import { collected, collectedBy } from './collected.ts';
 
 const JOB_STATES = ['waiting', 'running', 'suspended'];
 const RENTAL_STATES = ['starting', 'running', 'releasing'];
 
-/** Registers the metrics of unfinished jobs and of rented machines. */
+/** Registers the metrics of unfinished jobs, of absent hosts and of rented machines. */
 export function siteMetrics(
   registry: Registry,
-  { hosts, provisioning, loop }: ControlPlane,
+  { hosts, provisioning, drains, loop }: ControlPlane,
   jobs: () => readonly { state: string }[],
 ): void {
   collectedBy(registry, 'state', ['nbos_jobs', 'Unfinished jobs and terminals'], () =>
     countsOf(JOB_STATES, jobs()),
+  );
+  const absent = [
+    'nbos_host_absent',
+    "1 for a site's own host that this gateway has never heard",
+  ] as const;
+  collectedBy(registry, 'host', absent, () =>
+    hosts
+      .all()
+      .filter(
+        ({ id, isRevoked }) => !isRevoked && !drains.has(id) && !provisioning.rentals?.get(id),
+      )
+      .map(({ id, hello }) => [id, Number(hello === undefined)]),
   );
   const rentals = () =>
     hosts.all().flatMap(({ id, number }) => {
@@ -27,7 +40,13 @@ export function siteMetrics(
     const named = hostTypes.find(({ name }) => name === type);
     return (named ?? hostTypes[used[number]?.type ?? 0]!).pricePerHour;
   };
+  const wanted = (): number => {
+    const { state } = loop.core;
+    const minHosts = provisioning.startsHosts && scalesToZero(state) ? 0 : 1;
+    return Math.max(minHosts, state.up.length + state.pending.length);
+  };
   collected(registry, [
+    ['nbos_hosts_wanted', 'Hosts in service or asked for; 0 only on a site that is idle', wanted],
     [
       'nbos_rented_price_per_hour',
       'Hourly price of the rented machines, by hostTypes or hostPricePerHour',

@@ -1,8 +1,10 @@
-import { execFile, spawn } from 'node:child_process';
+import { type StdioOptions, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
+import { text } from 'node:stream/consumers';
 import { NbosError } from '../../../core/errors.ts';
 
-const OUTPUT_BYTES = 16 * 1024 * 1024;
+const OWN_DESCRIPTOR = /^\/proc\/self\/fd\/(\d+)\//;
 
 /** Runs nbos commands in child processes, so that they do not block the gateway. */
 export class Program {
@@ -19,16 +21,23 @@ export class Program {
    */
   async output(words: readonly string[], limitMs: number): Promise<string> {
     const [node, ...program] = this.#words;
-    const options = { timeout: limitMs, maxBuffer: OUTPUT_BYTES, env: environment({}) };
-    return new Promise((resolve, reject) => {
-      execFile(node!, [...program, ...words], options, (error, stdout, stderr) => {
-        if (error === null || stdout !== '') resolve(stdout);
-        else if (error.killed) {
-          const message = `nbos ${words[0]} took longer than ${limitMs / 1000} s`;
-          reject(new NbosError('child-failed', message, 'Choose a smaller trace.'));
-        } else reject(new NbosError('child-failed', lastLine(stderr) || error.message));
-      });
+    const child = spawn(node!, [...program, ...words], {
+      timeout: limitMs,
+      stdio: stdioFor(words, 'pipe'),
+      env: environment({}),
     });
+    const [stdout, stderr, [code]] = await Promise.all([
+      text(child.stdout!),
+      text(child.stderr!),
+      once(child, 'close'),
+    ]).catch((error: Error) => {
+      throw new NbosError('child-failed', error.message);
+    });
+    if (code === 0 || stdout !== '') return stdout;
+    if (!child.killed)
+      throw new NbosError('child-failed', lastLine(stderr) || `nbos ${words[0]} has failed`);
+    const message = `nbos ${words[0]} took longer than ${limitMs / 1000} s`;
+    throw new NbosError('child-failed', message, 'Choose a smaller trace.');
   }
 
   /**
@@ -46,7 +55,7 @@ export class Program {
     try {
       const child = spawn(node!, [...program, ...words], {
         detached: true,
-        stdio: ['ignore', file, file],
+        stdio: stdioFor(words, file),
         env: environment(env),
       });
       child.once('error', (error) => onEnd(error.message));
@@ -57,6 +66,18 @@ export class Program {
       closeSync(file);
     }
   }
+}
+
+/**
+ * A gateway that has left root reaches its data directory through a descriptor. A child that gets
+ * such a path inherits that descriptor, under the same number.
+ */
+function stdioFor(words: readonly string[], output: 'pipe' | number): StdioOptions {
+  const held = words.flatMap((word) => OWN_DESCRIPTOR.exec(word)?.[1] ?? []).map(Number);
+  return Array.from({ length: Math.max(2, ...held) + 1 }, (_, fd) => {
+    if (fd === 1 || fd === 2) return output;
+    return held.includes(fd) ? fd : 'ignore';
+  });
 }
 
 /** The last line of a log file; '' if there is none. */

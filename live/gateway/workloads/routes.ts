@@ -1,3 +1,5 @@
+import { open } from 'node:fs/promises';
+import { Readable } from 'node:stream';
 import { z } from 'zod';
 import { CHART_COLUMNS, type PlayerReport } from '../../api/workload-types.ts';
 import { readJson, shaped } from '../http/bodies.ts';
@@ -83,6 +85,20 @@ export function workloadRoutes(workloads: Workloads | undefined, limits: HttpLim
       path: one,
       admin: true,
       handle: (context) => context.json(workloads.get(named(context))),
+    },
+    {
+      method: 'GET',
+      path: `${one}/files/:file`,
+      admin: true,
+      handle: async (context) => {
+        const name = context.req.param('file') ?? '';
+        const file = await open(await workloads.pathOf(named(context), name));
+        // An attachment, so that names from an uploaded trace never run on the site's origin.
+        return context.body(Readable.toWeb(file.createReadStream()) as ReadableStream, 200, {
+          'content-type': 'application/octet-stream',
+          'content-disposition': `attachment; filename="${name}"`,
+        });
+      },
     },
     {
       method: 'PATCH',

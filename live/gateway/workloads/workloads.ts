@@ -1,4 +1,4 @@
-import { mkdirSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
@@ -23,6 +23,7 @@ import { type Entry, Records } from './workload-list.ts';
 const POLL_MS = 1_000;
 /** How long trace replay processes may take to close their notebooks when the system stops. */
 const END_MS = 10_000;
+const REPORT_FILE = 'report.html';
 const EVERYONE = { id: '', admin: true };
 
 export interface WorkloadsOptions {
@@ -78,7 +79,32 @@ export class Workloads {
   /** Returns one workload, including the status row of each of its sessions. */
   get(name: string): Workload {
     const { workload, rows } = this.#known(name);
-    return { ...workload, rows };
+    return { ...workload, rows, files: this.#filesOf(name) };
+  }
+
+  /** A finished workload's files. There are none if `nbos replay` has written them elsewhere. */
+  #filesOf(name: string): string[] {
+    const run = join(this.#records.folderOf(name), 'run');
+    if (this.#known(name).workload.state !== 'done' || !existsSync(run)) return [];
+    return [REPORT_FILE, ...readdirSync(run).filter((file) => file.endsWith('.csv'))];
+  }
+
+  /**
+   * The path of one of a workload's `files`. The report is drawn when it is first asked for.
+   * @throws NbosError file-not-found, child-failed
+   */
+  async pathOf(name: string, file: string): Promise<string> {
+    const files = this.#filesOf(name);
+    if (!files.includes(file))
+      throw new NbosError(
+        'file-not-found',
+        `the workload "${name}" has no file "${file}"`,
+        files.length === 0 ? 'Only a finished one has files.' : `There is ${files.join(', ')}.`,
+      );
+    const run = join(this.#records.folderOf(name), 'run');
+    const { program, limits } = this.#options;
+    if (!existsSync(join(run, file))) await program.output(['report', run], limits.traceCheckMs);
+    return join(run, file);
   }
 
   /**

@@ -69,6 +69,11 @@ testWithPart(
       assert.equal(done.cells, { total: 2, ok: 2, error: 0, lost: 0 });
       assert.ok(Math.max(...done.simulated) > 0 && Math.max(...done.live) > 0);
       assert.match(done.comparison!.words, /^The simulator is within 10 % of the live run in \d+ /);
+      const download = (file: string) => system.fetch(`/nbos/workloads/short/files/${file}`);
+      assert.ok(done.files!.includes('gpus.csv'));
+      assert.is((await (await download('cells.csv')).text()).trim().split('\n').length, 3);
+      assert.match(await (await download('report.html')).text(), '<svg');
+      assert.is((await download('..%2Fplayer.log')).status, 404);
 
       const { player } = await workloads.start({ name: 'long', trace: 'long', speed: 100 });
       await workloads.until('long', 'a cell runs, others wait and say why', ({ rows = {} }) => {

@@ -1,4 +1,13 @@
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
@@ -212,6 +221,15 @@ test('uploads are checked: too long and unusable ones leave nothing behind', asy
   assert.equal(await workloads.traces.list(), [{ name: 'good.csv', isOwn: true }]);
   assert.is((await put('%2e%2e%2fx', TIRESIAS)).status, 400);
   assert.not.ok(existsSync(join(folder, 'x')));
+});
+
+test('a child reads a path that goes through a descriptor of the gateway', async () => {
+  writeFileSync(join(folder, 'trace'), 'cells');
+  const held = openSync(folder, 'r');
+  const reader = "process.stdout.write(require('fs').readFileSync(process.argv[1]))";
+  const program = new Program([process.execPath, '-e', reader]);
+  assert.is(await program.output([`/proc/self/fd/${held}/trace`], 60_000), 'cells');
+  closeSync(held);
 });
 
 test.run();

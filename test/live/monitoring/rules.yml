@@ -82,6 +82,23 @@ tests:
           - {labels: '{alertname="NbosStateNotSaved"}', value: 1}
           - {labels: '{alertname="NbosVerificationFailed"}', value: 1}
 
+  - name: an absent host and a machine that cannot be deleted are told of, and an idle night is not
+    interval: 1m
+    input_series:
+      - {series: 'up{job="nbos"}', values: '1x60'}
+      - {series: 'nbos_hosts_up', values: '0x60'}
+      - {series: 'nbos_hosts_wanted', values: '0x30 1x30'}
+      - {series: 'nbos_host_absent{host="h2"}', values: '0x30 1x30'}
+      - {series: 'nbos_rented_machines{state="releasing"}', values: '1x2 0x27 1x30'}
+    promql_expr_test:
+      - {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 29m}
+      - expr: *firing
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="NbosNoHosts"}', value: 1}
+          - {labels: '{alertname="NbosHostAbsent"}', value: 1}
+          - {labels: '{alertname="NbosRentedMachineNotReleased"}', value: 1}
+
   - name: a standby is no outage, but two of them are, and so is a pod that is gone
     interval: 1m
     input_series:
