@@ -112,6 +112,10 @@ class Pair {
     const name = `fork-${this.#name}`;
     const made = await this.#system.nbos(['fork', this.#name, '--to', name, '--force']);
     assert.is(made.status, 0, made.stderr);
+    // The command itself names the values that `--force` leaves out.
+    this.notes.push(
+      ...(`${made.stdout}${made.stderr}`.match(/Not saved, and so not in the fork.*/g) ?? []),
+    );
     await this.close();
     this.#name = name;
     await this.#open();
