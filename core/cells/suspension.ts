@@ -180,7 +180,6 @@ export function awaitMemory(state: State, event: MemoryAwaited): void {
     if (proc !== undefined) Object.assign(proc, { cacheMb: undefined, canRestart: false });
     giveBack(state, execution);
     awaitTurn(state, execution, devices, 'waited-for-memory');
-    state.totals.memoryWaits++;
     fact(state, 'wait', -1, session, cell, need.gpuMillis, 'waited-for-memory');
   }
   if (execution.state !== 'suspended') return;

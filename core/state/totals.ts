@@ -83,8 +83,6 @@ export interface Totals {
   suspensions: number;
   /** number of runs that failed for lack of memory on a shared GPU */
   oomErrors: number;
-  /** how often an allocation has waited in the queue */
-  memoryWaits: number;
   /** number of times that an idle process was ended to leave the GPU of a long cell */
   gpuMoves: number;
 }
@@ -137,7 +135,6 @@ export function newTotals(): Totals {
     ownCardWaits: 0,
     suspensions: 0,
     oomErrors: 0,
-    memoryWaits: 0,
     gpuMoves: 0,
   };
 }

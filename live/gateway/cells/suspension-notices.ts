@@ -176,5 +176,6 @@ function resumedText(kernel: LiveKernel, cell: Cell, execution: Execution, now: 
 }
 
 function secondsIn(ms: number): string {
-  return formatDuration(1000 * Math.max(1, Math.round(ms / 1000)));
+  const seconds = Math.max(1, Math.round(ms / 1000));
+  return seconds < 60 ? `${seconds} s` : formatDuration(1000 * seconds);
 }

@@ -58,7 +58,7 @@ test('says so and for how long, goes on after the neighbour, and holds no GPUs m
   await pause(20_000);
   assert.match(
     lines(long.client, training).at(-1)!,
-    /suspended for (18|19|20).0 s so far.*timeouts may expire/s,
+    /suspended for (18|19|20) s so far.*timeouts may expire/s,
   );
   const asked = long.client.ask('nbos_notebook_request', {}, {}, 'control');
   const toolbar = await long.client.reply(asked, 'nbos_notebook_reply');
@@ -66,8 +66,7 @@ test('says so and for how long, goes on after the neighbour, and holds no GPUs m
   kit.agents.end(quick.id);
   await until(() => !long.run()!.isSuspended, 'it goes on');
   await until(
-    () =>
-      /suspended once for other notebooks, for 20.0 s/.test(lines(long.client, training).at(-1)!),
+    () => /suspended once for other notebooks, for 20 s/.test(lines(long.client, training).at(-1)!),
     'it says so',
   );
   kit.agents.end(long.id);
@@ -254,7 +253,7 @@ test('keeps its duration and gives a reason after a gateway restart', async () =
   const said = kit.controlPlane.suspensionNotices.linesOf(
     kit.controlPlane.table.get(long.id)!.running!,
   );
-  assert.match(said.join(' '), /suspended for 4\d.0 s so far. It gave way to other work/);
+  assert.match(said.join(' '), /suspended for 4\d s so far. It gave way to other work/);
 });
 
 test.run();
