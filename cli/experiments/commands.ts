@@ -56,7 +56,7 @@ const SERVER: OptionTable = {
   users: wholeNumber(
     'users',
     [1, 200],
-    'people who use the server; 0.5 to 1.25 times as many are tried too (default 24)',
+    'people who use the server; half and three quarters as many are tried too (default 24)',
   ),
   gpus: wholeNumber('gpus', [1, 16], 'GPUs of the server (default 4)'),
   'gpu-gb': amount('gpu-gb', 1, 'memory of each GPU, in GB (default 24)'),
@@ -67,7 +67,7 @@ const SERVER: OptionTable = {
     [1, 100],
     'percent of a GPU that a cell keeps busy (default: drawn from measured trainings)',
   ),
-  days: wholeNumber('days', [1, 1000], 'days to simulate (default 20)'),
+  days: wholeNumber('days', [1, 1000], 'days to simulate (default 15)'),
 };
 
 const NAMES: OptionTable = {

@@ -37,7 +37,9 @@ export function promisedMb({ needMb, forMs = Infinity }: MemoryClaim, ageMs: num
 
 /** A running process books what it holds with a margin, or what it is promised if that is more. */
 export function bookingOf(claim: MemoryClaim, ageMs: number, heldMb: number): MemoryClaim {
-  return { needMb: Math.max(promisedMb(claim, ageMs), withMarginMb(heldMb)), spareMb: 0 };
+  // In this order of fields, V8 does not share the hidden class with claims of Infinity, which
+  // would slow a simulated class by a sixth.
+  return { spareMb: 0, needMb: Math.max(promisedMb(claim, ageMs), withMarginMb(heldMb)) };
 }
 
 /** Whether the process has memory on the GPU, or a running cell that may put some there. */

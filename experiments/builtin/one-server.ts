@@ -30,7 +30,7 @@ export interface Server {
 export const USUAL_SERVER: Server = { users: 20, gpus: 4, gpuGb: 24, modelGb: 5 };
 export const LESSON: PeopleName = 'class-lesson';
 export const LESSON_USERS = 24;
-export const USUAL_DAYS = 20;
+export const USUAL_DAYS = 15;
 
 export const LOST = 'daily_lost_minutes';
 export const ERRORS = 'oom_errors';

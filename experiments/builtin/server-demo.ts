@@ -69,7 +69,7 @@ export async function writeServerReport(
     tables: [
       givenTable(given),
       rivalsTable('range', 'With one assumption changed', range, ({ label }) => label),
-      rivalsTable('people', 'With more or fewer people', people, (each) => `${each.server.users}`),
+      rivalsTable('people', 'With fewer people', people, (each) => `${each.server.users}`),
     ],
     command: commandOf(server),
     day: join(out, 'day', OURS),
@@ -201,7 +201,7 @@ function peopleFigure(people: readonly Outcome[]): Figure {
       }));
   return curvesFigure(
     'people',
-    'More people on the same server',
+    'Fewer people on the same server',
     'Bands are 95 % intervals.',
     { label: 'people' },
     [

@@ -10,7 +10,7 @@ export interface DemoServer extends Server {
 }
 
 export interface Variant {
-  /** `given`: the reader's server. `people`: more or fewer people. `range`: another assumption. */
+  /** `given`: the reader's server. `people`: fewer people. `range`: another assumption. */
   readonly kind: 'given' | 'people' | 'range';
   readonly label: string;
   readonly server: DemoServer;
@@ -28,7 +28,7 @@ export interface Outcome {
 
 export const DEMO_POLICIES = [OURS, PLAIN, CULLING] as const;
 /** The other sizes of the group, as multiples of `--users`. */
-const PEOPLE_FACTORS = [0.5, 0.75, 1.25];
+const PEOPLE_FACTORS = [0.5, 0.75];
 const MODELS_GB = [2, 5, 10];
 
 export function variantsOf(server: DemoServer): Variant[] {
@@ -53,5 +53,6 @@ export function variantsOf(server: DemoServer): Variant[] {
       .filter((gb) => gb !== modelGb && gb <= gpuGb)
       .map((gb) => other('range', `${gb} GB models`, { modelGb: gb })),
     without('without parking', { parking: false }),
+    without('without asking for room, as with JAX', { askForRoom: 0 }),
   ];
 }

@@ -89,6 +89,23 @@ test('parking and returning are noticed once each', () => {
   );
 });
 
+test('a cell that waits inside an allocation holds memory, and lacks that allocation', () => {
+  const policy = POLICIES['shared']!;
+  const trace = sized(notebooks(3_000, [[60, 2_000, 1]], [[200, 500, 1]]), 10_000, 9_000);
+  const config = configFor(policy, SERVER, STEADY, { parking: false });
+  const engine = new Engine(trace, policy, config, { before: () => {}, after: () => {} });
+  engine.advance(Number.POSITIVE_INFINITY, 205_000);
+  const { gpus, waiting } = clusterUsage(engine.core.state, 205_000);
+  assert.equal(
+    gpus[0]!.holders.map(({ state }) => state),
+    ['running', 'waiting'],
+  );
+  assert.equal(
+    waiting.map(({ session, memoryMb }) => [session, memoryMb]),
+    [[1, 256]],
+  );
+});
+
 test('in a crowded lesson, the usage has each process and each waiting cell once', () => {
   const policy = POLICIES['shared']!;
   const trace = synthesize({ profile: 'class-lesson', sessions: 8, hours: 24, seed: 1 });
