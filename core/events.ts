@@ -18,6 +18,7 @@ export type Event =
   | HostReleased
   | HostLost
   | HostSuspected
+  | HostApart
   | HostOffered
   | DrainRequested
   | DeviceExcluded
@@ -121,6 +122,16 @@ export interface HostLost {
  */
 export interface HostSuspected {
   kind: 'host-suspected';
+  at: number;
+  host: number;
+  on: boolean;
+}
+/**
+ * A host lacks a link to some other hosts, or (`on` false) has them all again. While it is apart, no
+ * kernel gets replicas both there and elsewhere.
+ */
+export interface HostApart {
+  kind: 'host-apart';
   at: number;
   host: number;
   on: boolean;

@@ -20,6 +20,7 @@ import {
   hostUp,
   hostWorks,
   retryHost,
+  setApart,
   suspectHost,
 } from './hosts/lifecycle.ts';
 import { poolContainerStarted } from './hosts/pool.ts';
@@ -72,6 +73,7 @@ const HANDLERS: Handlers = {
   'host-released': (state, { host }) => hostReleased(state, host),
   'host-lost': (state, { host }) => hostLost(state, host),
   'host-suspected': (state, { host, on }) => suspectHost(state, host, on),
+  'host-apart': (state, { host, on }) => setApart(state, host, on),
   'host-offered': (state, { isRunning }) => {
     if (isRunning) expectHost(state);
     else provision(state, ZERO, '');

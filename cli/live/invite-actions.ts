@@ -8,10 +8,12 @@ import { invitationSecret, invitationText, pinOf } from '../../live/keys/invitat
 import { InvitationList } from '../../live/keys/invitation-list.ts';
 import { keyPair } from '../../live/keys/keys.ts';
 import { PARTS } from '../../live/stores/file-store.ts';
+import { parseAddress } from '../../live/wire/addresses.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
 import { SITE_FILE, UNIT_FILE } from './install/layout.ts';
 import { type ClusterFile, knownCluster, servedFolder } from './options/cluster-file.ts';
+import { peerPort } from './serve/own-hosts.ts';
 import { gatewayData, readSite } from './settings/site-file.ts';
 
 /**
@@ -77,7 +79,7 @@ export async function invite(given: Arguments): Promise<void> {
   if (shared)
     printNote(
       given,
-      `A new host needs nbos, must mount this server's ${shared.map(({ folder }) => folder).join(' and ')} at the same paths, and must reach ${url} and ${link.join(', ')}.`,
+      `A new host needs nbos, must mount this server's ${shared.map(({ folder }) => folder).join(' and ')} at the same paths, and must reach ${url} and ${link.join(', ')}. All hosts must reach each other${peerPortText(cluster)}.`,
     );
   // Sites with `listen` keep the join command of earlier releases, because scripts may run it.
   const command =
@@ -86,6 +88,12 @@ export async function invite(given: Arguments): Promise<void> {
       : `NBOS_INVITATION=${invitation} nbos agent`;
   printNote(given, `Run this on each new host before ${until}. It is a secret, with the id ${id}:`);
   printResult(given, command, { invitation, endsAt: until, id });
+}
+
+function peerPortText({ site, invitePort }: ClusterFile): string {
+  const named = parseAddress(readSite(site!.path).hosts.listen ?? '')?.port;
+  const port = named || (invitePort && peerPort(invitePort));
+  return port ? ` on TCP port ${port}` : ', on any TCP port unless agents.listen names one';
 }
 
 /** The directories that all hosts mount, each with an entry that an empty mount point lacks. */

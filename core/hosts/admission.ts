@@ -32,11 +32,23 @@ export function couldHold(state: State, host: Host, session: Session): boolean {
 }
 
 /**
- * Whether the host is ruled out for a new replica of this session, because the host already has one
- * or recently failed to start a container.
+ * Whether the host is ruled out for a new replica of this session, because the host already has one,
+ * recently failed to start a container, or could not reach the other replicas.
  */
 export function isBarredFrom(state: State, host: Host, session: Session): boolean {
-  return awaitsRetry(state, host, session) || holdsReplica(session, host.id);
+  if (awaitsRetry(state, host, session) || holdsReplica(session, host.id)) return true;
+  if (host.isApart !== true) return isApart(state, session);
+  const isPlaced = session.replicas.some((replica) => replica.state !== 'missing');
+  return isPlaced || session.migrations.length > 0 || session.replicaCount > 1;
+}
+
+/** Whether the session has a replica, or the target of a move, on a host that is apart. */
+export function isApart({ site, hosts }: State, { replicas, migrations }: Session): boolean {
+  if (site === undefined) return false;
+  return (
+    replicas.some(({ state, host }) => state !== 'missing' && hosts[host]!.isApart) ||
+    migrations.some(({ host }) => hosts[host]!.isApart)
+  );
 }
 
 /** Whether a backoff after failed starts, of this session or of others, rules the host out. */

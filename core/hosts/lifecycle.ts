@@ -49,6 +49,14 @@ export function suspectHost(state: State, id: number, on: boolean): void {
   markPool(state, id);
 }
 
+export function setApart(state: State, id: number, on: boolean): void {
+  const host = state.hosts[id];
+  if (host?.state !== 'up' && host?.state !== 'draining') return;
+  host.isApart = on || undefined;
+  // The host's kernels may move again, so every host is a new choice for them.
+  if (!on) for (const each of state.up) markRoom(state, state.hosts[each]!);
+}
+
 /** A container has started on the host, which ends any backoff after failed starts. */
 export function hostWorks(state: State, host: Host): void {
   if (host.failedStarts === undefined) return;

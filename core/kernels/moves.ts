@@ -1,6 +1,6 @@
 import { askTarget } from '../asking/choices.ts';
 import type { MoveRequested } from '../events.ts';
-import { admitsReplica } from '../hosts/admission.ts';
+import { admitsReplica, isApart } from '../hosts/admission.ts';
 import { stopContainer } from '../hosts/containers.ts';
 import { cancelDrain } from '../hosts/lifecycle.ts';
 import { maxClaimed } from '../hosts/subscription.ts';
@@ -207,6 +207,8 @@ export function whyNotMoved(state: State, session: Session, replica: number, hos
   const stuck = whyStuck(state, session, replica);
   if (stuck !== '') return stuck;
   if (targetOf(state, session, replica, host) !== undefined) return '';
+  if (isApart(state, session) || state.hosts[host]?.isApart)
+    return 'the hosts cannot reach each other; `nbos hosts` says more';
   if (host !== -1) return 'the host is not up, holds a replica of this kernel, or is too full';
   const up = state.hosts.filter(({ state: at }) => at === 'up').length;
   return up <= session.replicas.length

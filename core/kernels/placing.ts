@@ -1,5 +1,5 @@
 import { askTarget } from '../asking/choices.ts';
-import { admitsReplica, chooseHost, couldHold } from '../hosts/admission.ts';
+import { admitsReplica, chooseHost, couldHold, isApart } from '../hosts/admission.ts';
 import { hasBusyGpus, isBufferAtStake } from '../hosts/buffer.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { askForHosts, endNomination, nominate } from '../hosts/demand.ts';
@@ -110,7 +110,10 @@ function placeWaiting(state: State): void {
     // Other kernels' failures say nothing about a kernel that has reserved hosts, avoids hosts or
     // may exceed the subscription limit, so always try such a kernel.
     const isAlone =
-      session.reserved.length > 0 || avoidsHosts(session) || isOverLimit(state, session);
+      session.reserved.length > 0 ||
+      avoidsHosts(session) ||
+      isApart(state, session) ||
+      isOverLimit(state, session);
     const isRefused = isAllRefused || refused.has(session.waitingAs);
     if (!isAlone && (isRefused || smallest.some(isWithin(session)))) {
       if (!isRefused) refused.add(session.waitingAs);

@@ -25,7 +25,7 @@ export function possibleReplicas(
   for (let count = target; count > 1; count -= 2) {
     const able = state.up.filter((id) => {
       const host = state.hosts[id]!;
-      if (host.isSuspect || !mayKeepReplicas(state, host, count)) return false;
+      if (host.isSuspect || host.isApart || !mayKeepReplicas(state, host, count)) return false;
       if (failsToStart(host) && state.now < host.failedStarts!.retryAt) return false;
       return holdsReplica(session, id) || admitsReplica(state, host, session);
     });

@@ -34,6 +34,8 @@ export interface Host {
   state: HostState;
   /** the host has missed heartbeats, and gets no new cells or replicas */
   isSuspect: boolean;
+  /** see `HostApart` */
+  isApart?: true | undefined;
   /** the container starts that have failed since the last one succeeded; see hosts/failing.ts */
   failedStarts?: FailedStarts | undefined;
   /**

@@ -14,6 +14,7 @@ import type { GatewayPlace } from './links/gateway-link.ts';
 import type { MemoryBudget } from './memory/budget.ts';
 import type { Blobs, LogStore, Notify, Peers, Replica, Room } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
+import type { Setup } from './setup/setup.ts';
 
 /** The system's hosts, the revoked public keys, and the options that the gateway has sent. */
 export interface HostsKnown {
@@ -106,6 +107,8 @@ export type OpenReplica = (
 export interface AgentOptions {
   /** id of this host */
   host: string;
+  /** for a host of plain processes that may differ from the site's other machines */
+  setup?: Setup | undefined;
   /** This host's data directory, DATA/hosts/ID, which holds its Raft logs, blobs and outputs. */
   folder: string;
   /**

@@ -152,7 +152,7 @@ class RunningAgent implements Agent {
       this.#ticker?.wake();
       this.#link?.notify(...said);
     };
-    if (options.asksGrants) this.#grants = new AskedGrants(notify);
+    if (options.asksGrants) this.#grants = new AskedGrants(notify, options.setup);
     const processes = new Processes(runtimes, root, orphanMs, notify, log, this.#grants);
     this.#processes = processes;
     const guard = new DeviceGuard(
@@ -339,6 +339,7 @@ class RunningAgent implements Agent {
       following,
       log,
       grants: this.#grants,
+      setup: this.#options.setup,
       userGroups: this.#options.runtimes.userGroups,
       faults: this.#faults,
       answer: (answer, request) => {
@@ -389,6 +390,7 @@ class RunningAgent implements Agent {
       openNetwork: this.#options.runtimes.openNetwork,
       suspends: true,
       checksNeed: true,
+      ...(this.#options.setup && { describesSetup: true }),
       ...this.#guard?.report(undefined),
       ...capacity,
       machine: machineSize(this.#options.runtimes.hasContainers === true),
@@ -434,6 +436,7 @@ class RunningAgent implements Agent {
     if (withoutGatewayMs > 0 && silentMs > withoutGatewayMs) this.#options.onAbandoned?.();
     const positions = this.#replicas?.positions() ?? [];
     const memory = this.#vitals?.nextMemory();
+    const unheard = this.#peers?.unheard() ?? [];
     this.#link?.notify({
       t: 'agent-beat',
       at: performance.now(),
@@ -443,6 +446,7 @@ class RunningAgent implements Agent {
       ...memory,
       ...this.#guard?.report(memory?.memory),
       ...this.#gpuHealth?.next(),
+      ...(unheard.length > 0 && { unheard }),
       ...(this.#isLeaving ? { leaves: true } : {}),
     });
     if (!this.#isFullByFault) void this.#restarts?.poll();

@@ -20,6 +20,7 @@ import { withinSize } from './links/report-size.ts';
 import type { Processes } from './pool.ts';
 import { PortForwards } from './port-forwards.ts';
 import { asNbosError, type Replicas } from './replica/replicas.ts';
+import type { Setup } from './setup/setup.ts';
 import { seesMark } from './workspace-sight.ts';
 
 /** The parts of the agent to which the Dispatcher routes the gateway's messages. */
@@ -27,6 +28,7 @@ export interface DispatcherDependencies {
   replicas: Replicas;
   processes: Processes;
   grants?: AskedGrants | undefined;
+  setup?: Setup | undefined;
   userGroups?: UserGroups | undefined;
   faults: LinkFaults;
   following: Following;
@@ -88,6 +90,7 @@ export class Dispatcher {
     'resend-outputs': ({ kernel, from }) => this.#deps.replicas.get(kernel).resendOutputs(from),
     'forward-port': ({ kernel, request }) => this.#forwards.perform(kernel, request),
     'see-workspace': ({ mark }) => seesMark(this.#deps.workspace, mark),
+    'describe-setup': () => this.#deps.setup?.describe() ?? { accounts: [], pythons: [] },
     report: () => withinSize(this.#deps.replicas.reports(), this.#deps.reportBytes),
     follow: (request) => this.#deps.following.follow(request),
     'claim-term': ({ term }) => this.#deps.following.claim(term),
@@ -146,7 +149,7 @@ export class Dispatcher {
   }
 
   #notice(notice: GatewayNotice, frames: readonly Buffer[]): void {
-    const { replicas, processes, grants, log } = this.#deps;
+    const { replicas, processes, grants, setup, log } = this.#deps;
     switch (notice.t) {
       case 'hosts':
         this.#deps.setHosts({
@@ -160,6 +163,7 @@ export class Dispatcher {
         grants?.take(notice);
         return;
       case 'environments':
+        if (setup) setup.environments = notice.all;
         inBackground(
           log,
           'prewarmed processes did not end',

@@ -51,4 +51,6 @@ export { roomLibrary } from './kernel/room/library.ts';
 export type { CellResult, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 export { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from './limits.ts';
 export { replicaOpener } from './replica/open.ts';
+export { HostAccounts } from './setup/host-accounts.ts';
+export { Setup } from './setup/setup.ts';
 export { forgetVerdicts, hasFailed, NEVER_ENDED, verdictsOfSite } from './trial/verdicts.ts';

@@ -89,6 +89,16 @@ export interface HostStatus {
   note: string;
   /** why this host cannot keep kernels from using GPUs not assigned to them; omitted if it can */
   unguardedGpus?: string;
+  /** how the host does not fit the site's other hosts; only for administrators */
+  differences?: readonly HostDifference[];
+}
+
+/** A difference between hosts, with its remedy. */
+export interface HostDifference {
+  what: string;
+  advice: string;
+  /** true if some kernels cannot use the host because of it */
+  stopsWork: boolean;
 }
 
 /** One kernel's state, replicas and queue of cells, as listed by GET /nbos/status. */

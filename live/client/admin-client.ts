@@ -139,6 +139,10 @@ export class AdminClient {
     await this.send('/nbos/faults', { method: 'POST', body });
   }
 
+  compareHosts(): Promise<HostStatus[]> {
+    return this.json('/nbos/compare-hosts', { method: 'POST' });
+  }
+
   workspaceSights(mark: string): Promise<HostSight[]> {
     return this.json('/nbos/workspace', { method: 'POST', body: { mark } });
   }

@@ -4,7 +4,7 @@ import { DEFAULTS } from './checks/defaults.ts';
 import { DISK, SHARED_MEMORY } from './checks/disk.ts';
 import { CGROUPS, ENGINE, ENGINE_LIMITS, NETWORK, SECCOMP, STORAGE } from './checks/engine.ts';
 import { PORTS } from './checks/free-ports.ts';
-import { GATEWAY, SAME_WORKSPACE } from './checks/gateway.ts';
+import { GATEWAY, SAME_HOSTS, SAME_WORKSPACE } from './checks/gateway.ts';
 import { GPU_TRIALS } from './checks/gpu-trials.ts';
 import { GPU_FEATURES, GPUS } from './checks/gpus.ts';
 import { ACCOUNTS, DATASETS, ENVIRONMENTS, HOMES, SECOND_HOMES } from './checks/grants.ts';
@@ -57,6 +57,7 @@ export const CHECKS: readonly Check[] = [
   JOIN,
   GATEWAY,
   SAME_WORKSPACE,
+  SAME_HOSTS,
   CLOCK,
 ];
 

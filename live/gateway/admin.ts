@@ -114,7 +114,15 @@ export class Admin {
   status(user: User): SystemStatus {
     const { controlPlane, policyName, version, url, disks } = this.#options;
     const waitingJobs = this.#options.waitingJobs?.(user) ?? 0;
-    const problems = (user.admin && this.#options.problems?.()) || [];
+    const hosts = controlPlane.hosts
+      .all()
+      .map((host) => hostStatus(controlPlane, host, user.admin));
+    const problems = [
+      ...((user.admin && this.#options.problems?.()) || []),
+      ...hosts
+        .flatMap((host) => host.differences ?? [])
+        .map(({ what, advice }) => ({ what, advice })),
+    ];
     const fullDisks = disks?.nearlyFull() ?? [];
     const kernels = [...controlPlane.table].filter(
       ({ meta, isRetained }) => !isRetained && (user.admin || meta.userId === user.id),
@@ -130,7 +138,7 @@ export class Admin {
       user: { id: user.id, admin: user.admin },
       totals: totalsOf(controlPlane.table),
       keptKernels: [...controlPlane.table].filter(({ isRetained }) => isRetained).length,
-      hosts: controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host, user.admin)),
+      hosts,
       gpuUsage: liveUsage(controlPlane, user),
       ...(fullDisks.length > 0 && { fullDisks }),
       ...(problems.length > 0 && { problems }),
@@ -531,6 +539,13 @@ export class Admin {
       [...controlPlane.table].filter((kernel) => kernel.running !== undefined).length;
     await controlPlane.waiters.until(() => running() === 0, limits.drainMs);
     return { running: running() };
+  }
+
+  /** Compares the hosts now, instead of at the next interval. */
+  async compareHosts(): Promise<HostStatus[]> {
+    const { controlPlane } = this.#options;
+    await controlPlane.differences.refresh();
+    return controlPlane.hosts.all().map((host) => hostStatus(controlPlane, host));
   }
 
   workspaceSights(mark: string): Promise<HostSight[]> {

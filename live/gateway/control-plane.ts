@@ -22,14 +22,16 @@ import { WaitNotices } from './cells/wait-notices.ts';
 import { CoreLoop } from './core-loop.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Driver } from './driver.ts';
+import { Differences } from './hosts/differences.ts';
 import { Drains, type OnDrained } from './hosts/drains.ts';
+import { Gaps } from './hosts/gaps.ts';
 import { type HostEvents, Hosts } from './hosts/hosts.ts';
 import { reportKept } from './hosts/kept-gpus.ts';
 import { Pools } from './hosts/prewarm-pools.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { reportGpuMemory } from './hosts/shared-gpus.ts';
-import { isAwaited } from './hosts/silence.ts';
+import { type GiveUp, isAwaited } from './hosts/silence.ts';
 import { TimeLimits } from './hosts/time-limits.ts';
 import { type ArchivedFile, ArchivedKernels } from './kernel-control/archived.ts';
 import { forkKernel } from './kernel-control/forks.ts';
@@ -121,6 +123,8 @@ export class ControlPlane {
   readonly table: KernelTable;
   readonly hosts: Hosts;
   readonly drains: Drains;
+  readonly differences: Differences;
+  readonly gaps: Gaps;
   readonly provisioning: Provisioning;
   readonly kernels: Kernels;
   readonly fork: NotebookRequestsOptions['fork'];
@@ -147,6 +151,7 @@ export class ControlPlane {
   readonly lifecycle: LifecycleRunner;
   readonly waiters = new Waiters();
   readonly #witness: Partial<Witness>;
+  readonly #giveUp: GiveUp = (kernel, member) => this.#memberLost(kernel, member, 'given-up');
 
   /** Builds the components in dependency order. Each picks what it needs from `base`. */
   constructor(options: ControlPlaneOptions) {
@@ -176,6 +181,8 @@ export class ControlPlane {
       isPerCell: options.policy.container !== 'session',
       isUp: (host) => this.hosts.isUp(host),
       isHeard: (host) => this.hosts.isHeard(host),
+      isApart: (host) =>
+        loop.core.state.hosts[this.hosts.get(host)?.number ?? -1]?.isApart === true,
       isDraining: () => this.draining,
       onNamed: (kernel) => this.#witness.named?.(kernel),
       notifyLifecycle: (kernel, event) => this.lifecycle.step(kernel, event),
@@ -198,6 +205,8 @@ export class ControlPlane {
       events: this.#hostEvents(),
     });
     this.hosts = hosts;
+    this.differences = new Differences(hosts, links);
+    this.gaps = new Gaps({ ...base, hosts, giveUp: this.#giveUp });
     this.drains = new Drains(loop, (...hosts) => this.#witness.drained?.(...hosts));
     this.provisioning = new Provisioning({
       ...base,
@@ -329,10 +338,8 @@ export class ControlPlane {
 
   #hostEvents(): HostEvents {
     return {
-      awaits: (host, silentMs) =>
-        isAwaited(this, host, silentMs, (kernel, member) =>
-          this.#memberLost(kernel, member, 'given-up'),
-        ),
+      awaits: (host, silentMs) => isAwaited(this, host, silentMs, this.#giveUp),
+      checked: () => this.gaps.check(),
       isRecovered: () => this.recovery.isDone,
       accepts: (host) => this.provisioning.accepts(host),
       isOwn: (host) => this.provisioning.isOwn(host),
@@ -403,6 +410,7 @@ export class ControlPlane {
   notice(host: string, notice: AgentNotice, frames: readonly Uint8Array[]): void {
     this.hosts.heard(host);
     this.#notices.take(host, notice, frames);
+    if (notice.t === 'agent-beat') this.gaps.reported(host, notice.unheard);
     this.waiters.changed();
     const known = this.hosts.get(host);
     if (notice.t === 'agent-beat' && notice.leaves && known !== undefined)
@@ -417,6 +425,7 @@ export class ControlPlane {
 
   close(): void {
     this.hosts.close();
+    this.differences.close();
     this.provisioning.close();
     this.recovery.close();
     this.#refusals.close();

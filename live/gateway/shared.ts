@@ -24,6 +24,8 @@ export interface Shared {
   isPerCell: boolean;
   isUp: (host: string) => boolean;
   isHeard: (host: string) => boolean;
+  /** whether the host lacks a link to other hosts; see hosts/gaps.ts */
+  isApart: (host: string) => boolean;
   /** the gateway is shutting down, and takes no new work */
   isDraining: () => boolean;
   /** Records that a kernel got its session number in the scheduler, or was renamed. */

@@ -1,4 +1,6 @@
 import { execFile } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
+import { hostname } from 'node:os';
 import { NbosError } from '../../core/errors.ts';
 
 const ANSWER_MS = 10_000;
@@ -17,6 +19,7 @@ export interface SystemUser {
   uid: number;
   gid: number;
   groups: number[];
+  groupNames?: Record<number, string>;
   home: string;
   shell?: string;
   /** when the account expires, in ms since the epoch; omitted if never or unknown */
@@ -38,7 +41,8 @@ export const SYSTEM_DIRECTORY: Directory = {
     const [name, , uid, gid, , home = '', shell = ''] = await passwdOf(wanted);
     if (name === undefined) return undefined;
     const groups = (await outputOf('id', ['-G', '--', name])).split(' ').map(Number);
-    return { name, uid: Number(uid), gid: Number(gid), groups, home, shell };
+    const groupNames = await localGroupNames(groups);
+    return { name, uid: Number(uid), gid: Number(gid), groups, groupNames, home, shell };
   },
   async gidOf(group) {
     if (NUMBER.test(group)) return undefined;
@@ -62,6 +66,22 @@ export function withExpiry(directory: Directory, expiry: typeof expiryOf): Direc
     return found && { ...found, expiresAt: await expiry(found.name) };
   };
   return { ...directory, user };
+}
+
+/** The names that /etc/group has for these gids. Only such groups can differ between machines. */
+export async function localGroupNames(gids: readonly number[]): Promise<Record<number, string>> {
+  const lines = (await readFile('/etc/group', 'utf8').catch(() => '')).split('\n');
+  // Of several names for one gid, the first counts.
+  const entries = lines.reverse().map((line) => line.split(':'));
+  const named = entries.map(([name, , gid]) => [Number(gid), name!] as const);
+  return Object.fromEntries(named.filter(([gid]) => gids.includes(gid)));
+}
+
+/** Finds an account's name and uid by either of them. */
+export async function passwdEntry(key: string | number) {
+  const found = typeof key === 'number' ? entryOf('passwd', String(key)) : passwdOf(key);
+  const [name, , uid] = await found;
+  return name === undefined ? undefined : { name, uid: Number(uid) };
 }
 
 /** Finds an account by its name, which may be a student number. */
@@ -88,7 +108,7 @@ function outputOf(program: string, words: string[], unknown = UNKNOWN): Promise<
         new NbosError(
           'account-refused',
           `the system's directory of users failed: ${why}`,
-          `Try "${program} ${words.join(' ')}" on the gateway's machine.`,
+          `Try "${program} ${words.join(' ')}" on ${hostname()}.`,
         ),
       );
     });

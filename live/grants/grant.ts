@@ -29,6 +29,8 @@ export interface Account {
   uid: number;
   gid: number;
   groups: readonly number[];
+  /** the names of those groups that /etc/group lists on the gateway's machine, by gid */
+  groupNames?: Readonly<Record<number, string>>;
   /** the user's directory relative to the workspace, such as `ann` or `physics/eve`; '' for none */
   folder: string;
   /** the account's home directory in the system's user database; '' if unknown */

@@ -9,6 +9,7 @@ import type { ForkAnswer, ForkRequest } from './fork.ts';
 import type { PortAnswer, PortStep } from './forward.ts';
 import type { GpuReport } from './gpu-memory.ts';
 import type { GpuWish } from './gpu-return.ts';
+import type { HostSetup } from './host-setup.ts';
 import type { FollowAnswer, KeptState, LeadershipRequest } from './leadership.ts';
 import type { ProcessFacts } from './process-facts.ts';
 import type { UnfitGpu } from './unfit-gpu.ts';
@@ -110,6 +111,8 @@ export type GatewayRequest =
   | { t: 'stored-kernel'; kernel: string }
   /** Asks whether the host's workspace contains `mark`, a test file of `nbos doctor`. */
   | { t: 'see-workspace'; mark: string }
+  /** Only for agents with `describesSetup` in their hello. */
+  | { t: 'describe-setup' }
   /** Sends interrupt_request on the control channel, then SIGINT if there is no reply. */
   | { t: 'interrupt'; kernel: string; member: number }
   /**
@@ -150,6 +153,7 @@ interface Answers {
   /** undefined if the store lacks the kernel */
   'stored-kernel': StoredKernel | undefined;
   'see-workspace': WorkspaceSight;
+  'describe-setup': HostSetup;
   'suspend-cell': SuspendAnswer;
   'resume-cell': ResumeAnswer;
   'vacate-gpu': boolean;
@@ -391,6 +395,8 @@ export type AgentNotice =
       unfitGpus?: readonly UnfitGpu[];
       /** Sent by hosts with real GPUs, from version 0.5.0 on. */
       gpuReport?: GpuReport;
+      /** The hosts from which this one gets no messages. Absent if none, and before 0.7.0. */
+      unheard?: readonly string[];
       /** The agent is shutting down and wants its kernels moved to other hosts. */
       leaves?: true;
       /**
@@ -497,6 +503,8 @@ export interface AgentHello {
   suspends?: boolean;
   /** The agent checks whether a cell that is `onDemand` needs GPUs. Absent before 0.4.0. */
   checksNeed?: boolean;
+  /** The agent answers `describe-setup`. Absent with containers, and before 0.7.0. */
+  describesSetup?: boolean;
   /** As in a heartbeat, so that a new gateway knows the GPUs before it takes over their cells. */
   gpuReport?: GpuReport;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */

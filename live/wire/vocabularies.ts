@@ -28,6 +28,7 @@ const FROM_GATEWAY = {
   'restore-replica': 'meta:o member:n beyond:n after:n empty:b waiting:a pooled:s',
   'stored-kernel': 'kernel:s',
   'see-workspace': 'mark:s',
+  'describe-setup': '',
   'resend-outputs': 'kernel:s from:n',
   'forward-port': 'kernel:s request:o',
   report: '',

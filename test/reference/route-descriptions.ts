@@ -157,6 +157,10 @@ const SYSTEM: Descriptions = {
     returns: 'HostSight[]',
     body: admin.MARK,
   },
+  'POST /nbos/compare-hosts': {
+    summary: "Compare the hosts' accounts and packages now",
+    returns: 'HostStatus[]',
+  },
   'POST /nbos/drain': { summary: 'Refuse new kernels and wait for running cells' },
   'GET /nbos/journal': { summary: 'The whole journal, as NDJSON' },
   'GET /nbos/stream': {

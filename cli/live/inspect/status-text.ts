@@ -68,7 +68,12 @@ export function hostsText(hosts: readonly HostStatus[]): string {
     hostNote(host),
   ]);
   const models = hasModels ? ['GPU type'] : [];
-  return textTable(['host', 'state', 'pid', 'GPUs in use', 'replicas', ...models, 'note'], rows);
+  const head = ['host', 'state', 'pid', 'GPUs in use', 'replicas', ...models, 'note'];
+  const differences = hosts.flatMap((host) => host.differences ?? []);
+  return [
+    textTable(head, rows),
+    ...differences.map(({ what, advice }) => `${what}\n  ${advice}`),
+  ].join('\n');
 }
 
 function hostNote(host: HostStatus): string {

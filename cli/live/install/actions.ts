@@ -212,10 +212,12 @@ async function check(given: Arguments, isInstalled: boolean): Promise<void> {
     { config: CANDIDATE, ...(!isInstalled && { port }) },
     (finding) => printNote(given, findingText(finding).trimEnd()),
   );
-  // The gateway would refuse its only host for a network that is open between users.
+  // The gateway would refuse its only host for a network that is open between users. A difference
+  // of another host is no reason to leave this one as it is.
   const problems = findings.filter(
     ({ level, check }) =>
-      level === 'problem' || (check === 'network' && level !== 'ok' && !isTrusting),
+      (level === 'problem' && check !== 'same hosts') ||
+      (check === 'network' && level !== 'ok' && !isTrusting),
   );
   if (problems.length === 0) return;
   throw new NbosError(

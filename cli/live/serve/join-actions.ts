@@ -9,11 +9,13 @@ import {
   type Agent,
   engineAt,
   type GpuAccess,
+  HostAccounts,
   provideOwnNetwork,
   type Reach,
   type RuntimeFactory,
   recallHost,
   replicaOpener,
+  Setup,
   startAgent,
   withoutFailed,
 } from '../../../live/agent/index.ts';
@@ -32,6 +34,7 @@ import {
 import { KnownHosts } from '../../../live/wire/known-hosts.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { type Arguments, demandedText, interruption, printNote } from '../../arguments.ts';
+import { installedHostData } from '../install/layout.ts';
 import { dataFolder } from '../options/cluster-file.ts';
 import { checkWorkspace, containersOf, describedDocker } from '../options/docker-options.ts';
 import { describedGpus, gpusOf, type HostGpus } from '../options/gpu-options.ts';
@@ -123,6 +126,7 @@ async function startJoined(
   const [endpoint = '', ...others] = gateways.map(endpointOf);
   const store = describedStore(given.store) ?? 'none';
   const limits = hostLimits.atStart;
+  const accounts = new HostAccounts(id, installedHostData() === data);
   return startAgent({
     host: id,
     folder: join(data, 'hosts', id),
@@ -132,6 +136,7 @@ async function startJoined(
     allowed,
     reach,
     runtimes,
+    setup: runtimes.python ? new Setup(runtimes.python, accounts) : undefined,
     workspace,
     log,
     asksGrants: true,

@@ -13,6 +13,7 @@ import {
   type Reach,
   type RuntimeFactory,
   replicaOpener,
+  Setup,
   startAgent,
   withoutFailed,
 } from '../../../live/agent/index.ts';
@@ -61,6 +62,7 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
   const { devices = [], gpus: count } = joinable?.devices ? { ...joinable, gpus: undefined } : host;
   const folder = join(data, 'hosts', host.id);
   const gpus = await gpusOf({ devices, count }, cluster.docker, log, cluster.limits, folder);
+  const runtimes = place.runtimes ?? (await runtimesOf(place, gateway.key, gpus.gpuAccess));
   return startAgent({
     host: host.id,
     folder,
@@ -73,7 +75,8 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
     ...gpus,
     workspace: cluster.workspace,
     asksGrants: true,
-    runtimes: place.runtimes ?? (await runtimesOf(place, gateway.key, gpus.gpuAccess)),
+    runtimes,
+    setup: joinable && runtimes.python ? new Setup(runtimes.python) : undefined,
     limits: await withoutFailed(cluster.limits, data, log),
     openReplica: replicaOpener(cluster.limits),
     store: await kernelStoreOf(data, cluster),

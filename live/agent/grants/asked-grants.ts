@@ -6,6 +6,11 @@ import type { AgentNotice, GatewayNotice } from '../../wire/messages.ts';
 /** Interval of repeating unanswered requests to the gateway, since the link may lose messages. */
 const AGAIN_MS = 1_000;
 
+/** A host's own check of a grant. */
+interface HostCheck {
+  admit(grant: Grant): Promise<Grant>;
+}
+
 interface Question {
   wish: GrantRequest;
   /** Whether to repeat the request after the gateway has refused it. */
@@ -20,6 +25,7 @@ interface Question {
  */
 export class AskedGrants {
   readonly #notify: (notice: AgentNotice) => void;
+  readonly #host: HostCheck | undefined;
   readonly #open = new Map<number, Question>();
   /**
    * Whether the gateway answers requests for a process's account, environment and secrets.
@@ -34,15 +40,16 @@ export class AskedGrants {
   readonly #timer = new Periodic(AGAIN_MS, () => this.#askAll()).unref();
 
   /** `notify` sends a message to the gateway. It must not buffer, because this class retries. */
-  constructor(notify: (notice: AgentNotice) => void) {
+  constructor(notify: (notice: AgentNotice) => void, host?: HostCheck) {
     this.#notify = notify;
+    this.#host = host;
   }
 
   /**
    * Asks the gateway for a process's account, environment and secrets. A refused request for a
    * kernel is repeated, since a missing account or environment may return; the gateway informs the
    * user. For a prewarmed or temporary process, a refusal rejects `kernel-failed`. Rejects
-   * `kernel-died` once `stop` is aborted.
+   * `kernel-died` once `stop` is aborted, and `account-refused` if this host refuses the account.
    */
   of(wish: GrantRequest, stop: AbortSignal, isTemporary = false): Promise<Grant> {
     return new Promise((resolve, reject) => {
@@ -52,7 +59,7 @@ export class AskedGrants {
         this.#open.delete(id);
         stop.removeEventListener('abort', stopped);
         if (answer instanceof Error) reject(answer);
-        else resolve(answer);
+        else resolve(this.#host?.admit(answer) ?? answer);
       };
       const question = { wish, settle, persists: wish.kernel !== undefined && !isTemporary };
       this.#open.set(id, question);

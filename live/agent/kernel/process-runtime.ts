@@ -55,6 +55,7 @@ import { pauseExceptServers } from './tree/partial-pause.ts';
 /** What all kernel processes of a host share. */
 export interface RuntimeHost {
   readonly place: KernelPlace;
+  readonly python?: string;
   /** Largest total size of one kernel's saved variables, in bytes. 0 means no limit. */
   readonly quotaBytes: number;
   readonly limits?: Partial<KernelLimits>;

@@ -23,6 +23,10 @@ export class KernelFactory implements RuntimeFactory {
     return this.#host.place.openNetwork;
   }
 
+  get python(): string | undefined {
+    return this.#host.python;
+  }
+
   get userGroups(): RuntimeFactory['userGroups'] {
     return this.#host.place.userGroups;
   }

@@ -261,6 +261,8 @@ export interface ApplyResult {
 
 /** Creates an agent's kernel processes. Tests and benchmarks substitute a lightweight one. */
 export interface RuntimeFactory {
+  /** The default interpreter, if kernels are plain processes. */
+  readonly python?: string | undefined;
   /** The cgroups of users, if this host has them. */
   readonly userGroups?: UserGroups | undefined;
   /** Whether kernels are isolated from each other even without Unix accounts. */

@@ -59,6 +59,7 @@ interface Peer {
   bulk: LinkClient;
   /** Raft messages batched in this event loop iteration, by kernel. */
   raft: Map<string, Message[]>;
+  addedAt: number;
   lastContact: number;
   /** Timestamp (`at`) of the peer's last heartbeat, which this host's heartbeats echo back. */
   lastHeartbeat: number;
@@ -75,6 +76,9 @@ interface Peer {
 
 /** A peer or gateway that was heard within this time counts as alive. */
 const RECENT_MS = 1_000;
+/** Silence after which a peer is reported to the gateway. */
+const UNHEARD_MS = 2_000;
+const ON_THIS_MACHINE = /^tcp:\/\/(127\.|\[::1\])/;
 
 /**
  * The links to all other agents. Each agent connects to each peer, and sends only on its own
@@ -161,6 +165,7 @@ export class PeerLinks implements Peers {
         talk: this.#connect(address),
         bulk: this.#connect(address),
         raft: new Map(),
+        addedAt: performance.now(),
         lastContact: Number.NEGATIVE_INFINITY,
         lastHeartbeat: 0,
         gatewayHeardAt: Number.NEGATIVE_INFINITY,
@@ -228,6 +233,15 @@ export class PeerLinks implements Peers {
 
   lastContact(host: string): number {
     return this.#peers.get(host)?.lastContact ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** The silent peers. One on another machine counts as silent until it has been heard once. */
+  unheard(): string[] {
+    const before = performance.now() - UNHEARD_MS;
+    const isSilent = ({ lastContact, addedAt, address }: Peer): boolean =>
+      lastContact < before &&
+      (addedAt < before - UNHEARD_MS || !ON_THIS_MACHINE.test(address.peer));
+    return [...this.#peers.values()].filter(isSilent).map(({ address }) => address.host);
   }
 
   gatewaySilentMs(): number {

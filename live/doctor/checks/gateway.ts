@@ -41,6 +41,32 @@ export const GATEWAY: Check = {
   },
 };
 
+/** Checks that the hosts reach each other, and have the same accounts and packages. */
+export const SAME_HOSTS: Check = {
+  name: 'same hosts',
+  after: 'gateway',
+  applies: ({ gateway }) => gateway !== undefined,
+  async run({ gateway }) {
+    const client = new AdminClient(gateway!);
+    if ((await client.status()).hosts.filter(({ up }) => up).length < 2) return [];
+    // A gateway before 0.7.0 lacks the route, and only administrators may use it.
+    const hosts = await client.compareHosts().catch((error: Error) => error);
+    if (hosts instanceof Error)
+      return [
+        warning(
+          `the hosts were not compared: ${hosts.message}`,
+          'Run this as an administrator, with a gateway of version 0.7.0 or later.',
+        ),
+      ];
+    const told = hosts
+      .flatMap(({ differences = [] }) => differences)
+      .map(({ what, advice, stopsWork }) =>
+        (stopsWork ? problem : warning)(what.slice(0, -1), advice),
+      );
+    return told.length > 0 ? told : [ok('no host reports a difference')];
+  },
+};
+
 /** Checks that all hosts see a file that this machine writes into the workspace. */
 export const SAME_WORKSPACE: Check = {
   name: 'same files',

@@ -114,6 +114,12 @@ export function adminRoutes(parts: AdminParts): Route[] {
     },
     {
       method: 'POST',
+      path: '/nbos/compare-hosts',
+      admin: true,
+      handle: async (context) => context.json(await admin.compareHosts()),
+    },
+    {
+      method: 'POST',
       path: '/nbos/drain',
       admin: true,
       handle: async (context) => context.json(await admin.drain()),

@@ -6,7 +6,7 @@ import type { Member } from '../kernels/life.ts';
 import type { Uses } from '../shared.ts';
 import { Waiters } from '../waiters.ts';
 
-export type ProposalOptions = Uses<'links' | 'log' | 'limits' | 'isUp' | 'isHeard'>;
+export type ProposalOptions = Uses<'links' | 'log' | 'limits' | 'isUp' | 'isHeard' | 'isApart'>;
 
 interface Pending {
   entry: LogEntry;
@@ -170,15 +170,16 @@ export class Proposals {
     if (kernel.moving) return undefined;
     const start = entries.findLast((entry) => entry.type === 'start');
     const wanted = start === undefined ? kernel.executor : start.executor;
-    const { isUp, isHeard } = this.#options;
-    if (start !== undefined && !isRefused) {
+    const { isUp, isHeard, isApart } = this.#options;
+    if (start !== undefined) {
       const { host } = kernel.members.get(start.executor)!;
-      return isHeard(host) ? host : undefined;
+      // A host that is apart would never learn of a START that the others have committed.
+      if (!isRefused || isApart(host)) return isHeard(host) ? host : undefined;
     }
     const members = kernel.reachable(isUp);
     if (members.length === 0) return undefined;
     const rank = ({ member, host, position }: Member): number => {
-      if (!isHeard(host)) return 3;
+      if (!isHeard(host) || isApart(host)) return 3;
       return member === wanted ? 0 : position?.role === 'leader' ? 1 : 2;
     };
     members.sort((a, b) => rank(a) - rank(b) || a.member - b.member);

@@ -1,5 +1,6 @@
 import { awaitsPinned } from '../../../core/allocation/election.ts';
 import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
+import { isApart } from '../../../core/hosts/admission.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { type Execution, isUnderWay } from '../../../core/state/execution.ts';
 import { processIn } from '../../../core/state/gpu.ts';
@@ -249,6 +250,11 @@ export class WaitNotices {
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
     if (kernel.life.awaited !== undefined) return because(awayNotice(kernel, this.#hosts));
+    if (kernel.meta.replicas > 1 && session !== undefined && isApart(state, session))
+      return because(
+        'the hosts of this kernel cannot reach each other.',
+        'nbos hosts shows an administrator the remedy.',
+      );
     if (kernel.lostQuorum)
       return because(
         'too few replicas of this kernel answer.',

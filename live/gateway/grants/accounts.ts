@@ -81,7 +81,9 @@ export class Accounts {
     if (!isFolderName(basename(folder)))
       throw refused(`"${folder}" cannot be the folder of ${user}`, IN_TABLE);
     const kept = [...new Set([gid, ...groups.filter(isAllowed)])].sort((a, b) => a - b);
-    return { name, uid, gid, groups: kept, folder, home };
+    const named = Object.entries(found.groupNames ?? {}).filter(([id]) => kept.includes(+id));
+    const names = named.length > 0 && { groupNames: Object.fromEntries(named) };
+    return { name, uid, gid, groups: kept, ...names, folder, home };
   }
 
   /**

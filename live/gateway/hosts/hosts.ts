@@ -100,6 +100,8 @@ export interface HostEvents {
   idle(host: LiveHost, hello: AgentHello): void;
   /** Whether any kernel is still within its grace period for this silent host. */
   awaits(host: LiveHost, silentMs: number): boolean;
+  /** All hosts have been checked for missed heartbeats. */
+  checked?(): void;
   /** The host was silent for too long. The scheduler has already been told. */
   lost(host: LiveHost): void;
   /** Whether this gateway has taken over the kernels of the hosts that reported at its start. */
@@ -461,6 +463,7 @@ export class Hosts {
       if (!this.#options.events.awaits(host, silentMs)) this.#lose(host, now);
     }
     this.match();
+    this.#options.events.checked?.();
   }
 
   #lose(host: LiveHost, now: number, why = 'it was silent for too long'): void {

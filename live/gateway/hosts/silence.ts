@@ -8,29 +8,39 @@ import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
 
+export type GiveUp = (kernel: LiveKernel, member: Member) => void;
+
+/** How long a kernel waits for a replica that has been out of reach for `silentMs`. */
+export function waitMsFor(
+  { loop, limits, hosts }: Uses<'loop' | 'limits'> & { hosts: Hosts },
+  kernel: LiveKernel,
+  member: Member,
+  silentMs: number,
+): number {
+  const { running } = kernel;
+  const runsHere = running?.state === 'running' && running.executor === member.member;
+  // A per-cell kernel's run ends with its container, so the site's only host keeps that.
+  if (runsHere && kernel.isPerCell && hosts.isOneServer) return Number.POSITIVE_INFINITY;
+  const ranMs = runsHere ? loop.now() - silentMs - running.startedAt : 0;
+  return gracePeriodMs(gracePeriodOf(limits), ranMs);
+}
+
 /**
- * Whether any kernel still waits for a silent host. If so, gives up the replicas whose own grace
- * period is over: a cell that has run for hours gets minutes, but the host's other kernels need not
- * wait as long.
+ * Whether any kernel still waits for a silent host. If so, gives up the replicas whose own wait is
+ * over: a running cell may get minutes, but the host's other kernels need not wait as long.
  */
 export function isAwaited(
-  { loop, table, limits, hosts }: Uses<'loop' | 'table' | 'limits'> & { hosts: Hosts },
+  parts: Uses<'loop' | 'table' | 'limits'> & { hosts: Hosts },
   { id }: LiveHost,
   silentMs: number,
-  giveUp: (kernel: LiveKernel, member: Member) => void,
+  giveUp: GiveUp,
 ): boolean {
-  const gracePeriod = gracePeriodOf(limits);
   const over: [LiveKernel, Member][] = [];
-  let waits = silentMs < gracePeriod.leastMs;
-  for (const kernel of table)
+  let waits = silentMs < parts.limits.patienceLeastMs;
+  for (const kernel of parts.table)
     for (const member of kernel.members.values()) {
       if (member.host !== id || member.givenUp) continue;
-      const { running } = kernel;
-      const runsHere = running?.state === 'running' && running.executor === member.member;
-      const ranMs = runsHere ? loop.now() - silentMs - running.startedAt : 0;
-      // A per-cell kernel's run ends with its container, so the site's only host keeps that.
-      const isKept = runsHere && kernel.isPerCell && hosts.isOneServer;
-      if (isKept || silentMs < gracePeriodMs(gracePeriod, ranMs)) waits = true;
+      if (silentMs < waitMsFor(parts, kernel, member, silentMs)) waits = true;
       else over.push([kernel, member]);
     }
   if (waits) for (const [kernel, member] of over) giveUp(kernel, member);

@@ -23,6 +23,9 @@ export function hostStatus(
   const unguardedGpus = hello && (hello.unguardedGpus ?? host.vitals?.unguardedGpus);
   const rental = controlPlane.provisioning.rentals?.get(id);
   const { parking, whyNoRoom } = (state !== 'down' && host.gpuReport) || {};
+  const differences = showsErrors
+    ? [...controlPlane.gaps.differenceOf(host), ...controlPlane.differences.of(host)]
+    : [];
   return {
     id,
     pid: hello?.pid ?? 0,
@@ -62,6 +65,7 @@ export function hostStatus(
       .filter(Boolean)
       .join('; '),
     ...(unguardedGpus === undefined ? {} : { unguardedGpus }),
+    ...(differences.length > 0 && { differences }),
   };
 }
 

@@ -11,6 +11,7 @@ import { KernelLog } from '../../../live/log/kernel-log.ts';
 import { keepLevelOf } from '../../../live/log/pins.ts';
 import type { SavedTable } from '../../../live/stores/kernel-store.ts';
 import { framesOf } from '../../../live/wire/codec.ts';
+import type { HostSetup } from '../../../live/wire/host-setup.ts';
 import type {
   AgentHello,
   AgentNotice,
@@ -65,6 +66,10 @@ export class FakeAgents {
   users: (() => UserLoad[]) | undefined;
   /** hosts whose processes do not start */
   readonly broken = new Set<string>();
+  /** hosts that no other host can connect to */
+  readonly closedPorts = new Set<string>();
+  /** by host, its accounts and packages */
+  readonly setups = new Map<string, HostSetup>();
   /** by host, how many more writes its disk takes; other hosts have room */
   readonly writesLeft = new Map<string, number>();
   /** what the store has, by kernel */
@@ -281,7 +286,10 @@ export class FakeAgents {
           },
         };
         const beat = { t: 'agent-beat' as const, at: Date.now(), positions, ...memory, ...gpus };
-        this.controlPlane?.notice(host, beat, []);
+        const unheard = this.hosts.filter(
+          (peer) => peer !== host && (this.closedPorts.has(host) || !this.#hears(peer)),
+        );
+        this.controlPlane?.notice(host, { ...beat, unheard }, []);
       });
   }
 
@@ -317,6 +325,7 @@ export class FakeAgents {
       store: this.hasStore ? 'shelf:' : 'none',
       suspends: !this.isOld,
       checksNeed: !this.isOld,
+      describesSetup: !this.isOld,
       hasSimulatedGpus: this.#realGpus === undefined,
       ...this.#gpuReport(host),
       pooled: [...this.pooled.get(host)!],
@@ -370,10 +379,12 @@ export class FakeAgents {
       case 'propose':
         if (!this.#logs.isOn(host, request.kernel))
           throw new NbosError('kernel-unknown', `no kernel ${request.kernel} here`);
+        this.#refuseClosed(host, request.kernel);
         this.#write(request.kernel);
         for (const entry of request.entries) this.apply(request.kernel, entry);
         return undefined;
       case 'change-members':
+        this.#refuseClosed(host, request.kernel, request.add?.host);
         return this.#changeMembers(host, request);
       case 'interrupt':
         this.groups.get(request.kernel)?.run?.end(true);
@@ -417,6 +428,8 @@ export class FakeAgents {
         if (this.storeSays !== undefined) throw this.storeSays;
         return this.saved.get(request.kernel)?.state;
       }
+      case 'describe-setup':
+        return this.setups.get(host) ?? { accounts: [], pythons: [] };
       case 'report':
         return this.#reports(host);
       case 'start-pooled':
@@ -429,6 +442,15 @@ export class FakeAgents {
       case 'list-pooled':
         return [...this.pooled.get(host)!];
     }
+  }
+
+  /** A host with a closed port gets no Raft messages, so it neither commits nor catches up. */
+  #refuseClosed(host: string, kernel: string, added?: string): void {
+    const hosts = [...(this.groups.get(kernel)?.addresses.values() ?? [])];
+    if (this.closedPorts.size === 0 || (hosts.length === 1 && added === undefined)) return;
+    const isOpen = (each = host): boolean => !this.closedPorts.has(each);
+    if (!isOpen(host) || !isOpen(added) || hosts.filter(isOpen).length * 2 <= hosts.length)
+      throw new NbosError('no-quorum', 'no majority');
   }
 
   #quorum(kernel: string): FakeGroup {

@@ -17,6 +17,7 @@ function entryOf(epoch: number): LogEntry {
 test('entries of one turn are one batch, and later entries of the kernel go on', async () => {
   const sent: number[] = [];
   const proposals = new Proposals({
+    isApart: () => false,
     links: {
       request: async (_host: string, request: GatewayRequest) => {
         if (request.t === 'propose') sent.push(request.entries.length);

@@ -1,4 +1,5 @@
 import { backoffMs } from '../../../../core/backoff.ts';
+import { isApart } from '../../../../core/hosts/admission.ts';
 import { possibleReplicas } from '../../../../core/kernels/resizing.ts';
 import type { Session } from '../../../../core/state/session.ts';
 import type { State } from '../../../../core/state/state.ts';
@@ -81,7 +82,7 @@ function mustShrink({ kernel, view }: Context, session: Session): boolean {
   const isLacking = session.replicas.some(
     ({ state, host }) => state === 'missing' || view.core.hosts[host]!.isSuspect,
   );
-  return isLacking || voter.container === -1;
+  return isLacking || isApart(view.core, session) || voter.container === -1;
 }
 
 /**

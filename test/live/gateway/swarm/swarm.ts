@@ -91,7 +91,7 @@ function drawsOf(seed: number): (n: number) => number {
 }
 
 /** What a life has besides notebooks. Without it, a seed draws what it always has. */
-export type Extra = 'jobs' | 'full disks' | 'joining hosts' | 'a failing cloud';
+export type Extra = 'jobs' | 'full disks' | 'joining hosts' | 'a failing cloud' | 'closed ports';
 /** A new site with real GPUs, or one of the KINDS with the defaults of 0.3.0. */
 export type Site = 'new' | 'old';
 type About = { kernel?: string; member?: number };
@@ -192,6 +192,7 @@ export class Swarm {
     if (site === 'new') this.#equipHosts();
     if (extra === 'full disks')
       for (const max of [1, 8]) this.#actions.push(['fill a disk', () => this.#fillDisk(max)]);
+    if (extra === 'closed ports') this.#actions.push(['close a port', () => this.#closePort()]);
     if (this.#grows) this.#actions.push(...this.#growthActions());
     this.history.push(
       `${kind.name} ${JSON.stringify({ hosts, store: this.agents.hasStore, limits })}`,
@@ -567,6 +568,14 @@ export class Swarm {
     }
   }
 
+  /** Sometimes waits until the gateway has set the host apart. */
+  async #closePort(): Promise<void> {
+    const { closedPorts, hosts } = this.agents;
+    closedPorts.add(hosts[this.#draw(hosts.length)]!);
+    this.history.push(`  closed: ${[...closedPorts]}`);
+    await pause(this.#draw(2) * this.#draw(5_000));
+  }
+
   /** The host answers, but starts no process until it is healed. */
   #breakHost(): void {
     const { broken, hosts } = this.agents;
@@ -582,6 +591,7 @@ export class Swarm {
 
   #heal(): void {
     this.agents.freeDisks();
+    this.agents.closedPorts.clear();
     if (this.agents.broken.size > 0) this.agents.mend();
     for (const host of this.#down) {
       this.agents.cut(host, false);
@@ -687,8 +697,8 @@ export class Swarm {
   }
 
   get #hasLostHosts(): boolean {
-    return ['lose a host', 'lose a majority', 'reboot', 'fill a disk'].some((name) =>
-      this.#happened.has(name),
+    return ['lose a host', 'lose a majority', 'reboot', 'fill a disk', 'close a port'].some(
+      (name) => this.#happened.has(name),
     );
   }
 
