@@ -37,7 +37,7 @@ export interface LiveParts {
   loadPolicy: LoadPolicy;
 }
 
-type Inspecting = 'showStatus' | 'showHosts' | 'showKernels' | 'saveOutput';
+type Inspecting = 'showStatus' | 'showKernels' | 'saveOutput';
 type Changing =
   | 'migrateReplica'
   | 'putToSleep'
@@ -162,19 +162,20 @@ function addInspecting(program: Program): void {
   addCommand(
     program,
     'hosts [change] [host]',
-    'list hosts and their GPUs, or drain, enable or revoke one',
+    'list hosts and their GPUs, or drain, enable, remove or revoke one',
     {
       wait: duration(
         'wait',
-        "with drain: wait at most so long until the host's agent can stop without losing work",
+        "with drain or remove: wait at most so long until the host's agent can stop without losing work (remove: 1h)",
       ),
     },
-    inspect('showHosts'),
+    async (given) => (await import('./inspect/host-actions.ts')).showHosts(given),
     {
       change: {
         type: 'string',
-        choices: ['drain', 'enable', 'revoke'],
-        describe: 'drain: take it out of service; enable: undo that; revoke: remove its key',
+        choices: ['drain', 'enable', 'remove', 'revoke'],
+        describe:
+          'drain: take it out of service; enable: undo that; remove: drain it and take it out for good; revoke: withdraw its key at once',
       },
       host: { type: 'string', describe: 'id of the host' },
     },

@@ -128,7 +128,7 @@ export class AdminClient {
 
   changeHost(
     host: string,
-    change: 'drain' | 'enable' | 'revoke',
+    change: 'drain' | 'enable' | 'remove' | 'revoke',
     keepsPinned = false,
   ): Promise<HostStatus> {
     const path = `/nbos/hosts/${encodeURIComponent(host)}/${change}`;

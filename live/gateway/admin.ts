@@ -35,7 +35,7 @@ import type { ControlPlane } from './control-plane.ts';
 import { liveUsage } from './hosts/gpu-usage.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { noteText } from './hosts/note.ts';
-import { shortageNotice } from './hosts/shortage.ts';
+import { needsHost, shortageNotice } from './hosts/shortage.ts';
 import { hostStatus } from './hosts/status.ts';
 import { type Cell, isUnstarted } from './kernels/cell.ts';
 import { type LiveKernel, replicaId } from './kernels/kernel.ts';
@@ -116,6 +116,7 @@ export class Admin {
     const waitingJobs = this.#options.waitingJobs?.(user) ?? 0;
     const hosts = controlPlane.hosts
       .all()
+      .filter(({ isRemoved, isRevoked }) => !(isRemoved && isRevoked))
       .map((host) => hostStatus(controlPlane, host, user.admin));
     const problems = [
       ...((user.admin && this.#options.problems?.()) || []),
@@ -344,6 +345,27 @@ export class Admin {
       );
     await revokeKey(id);
     return hostStatus(controlPlane, controlPlane.hosts.revoke(id));
+  }
+
+  /**
+   * Revokes a host that no kernel needs any more, and takes it off the list.
+   * @throws NbosError migrate-refused
+   */
+  async removeHost(id: string): Promise<HostStatus> {
+    const { hosts, table, drains } = this.#options.controlPlane;
+    const host = this.#knownHost(id);
+    const needing = [...table].filter((kernel) => needsHost(hosts, kernel, id));
+    if (needing.length > 0)
+      throw new NbosError(
+        'migrate-refused',
+        `${id} was not removed, because these kernels cannot go on without it: ${needing.map((each) => each.id.slice(0, 8)).join(', ')}`,
+        `nbos hosts shows why they stay. Try again when they have moved or ended, or give their copies on ${id} up with nbos hosts revoke ${id}.`,
+      );
+    if (!host.isRevoked) await this.revokeHost(id);
+    // A later machine with this id must not begin drained.
+    drains.end(host);
+    host.isRemoved = true;
+    return hostStatus(this.#options.controlPlane, host);
   }
 
   /** Ids of all kernels, including shut-down kernels whose variables are retained. */

@@ -254,7 +254,7 @@ export class ControlPlane {
       hibernate: (kernel, force) => this.lifecycle.hibernate(kernel, force),
       fork: (...asked) => this.fork(...asked),
     });
-    const isLost = (host: string): boolean => hosts.get(host)?.isLost === true;
+    const isLost = (host: string): boolean => hosts.get(host)?.isLost || hosts.isRetired(host);
     const savedFirst = new SavedFirst({ ...base, delivery, isLost });
     const archived = new ArchivedKernels({ ...base, file: files?.archived });
     this.#archived = archived;

@@ -157,6 +157,10 @@ const SYSTEM: Descriptions = {
     returns: 'HostSight[]',
     body: admin.MARK,
   },
+  'POST /nbos/hosts/{id}/remove': {
+    summary: 'Revoke a host that no kernel needs, and take it off the list',
+    returns: 'HostStatus',
+  },
   'POST /nbos/compare-hosts': {
     summary: "Compare the hosts' accounts and packages now",
     returns: 'HostStatus[]',

@@ -37,10 +37,14 @@ async function follow(first: Server, second: Server): Promise<void> {
   assert.not.match(await second.run('nbos install'), 'writing');
 
   await first.run('nbos hosts enable h1; nbos hosts drain gpu2 --wait 5min');
+  const back = /To bring it back: (.*)/.exec(await second.run('nbos uninstall'))![1]!;
+  assert.match((await second.try('nbos install')).output, 'would found a second site');
+  await second.run(back);
+  await first.until('nbos hosts | grep "gpu2 *drained"');
   await second.run('nbos uninstall');
   await first.run('systemctl restart nbos; nbos install');
   assert.match(await first.cell(ann, where), '5000000 first', 'the first server starts alone');
-  await first.run('nbos hosts revoke gpu2 && systemctl restart nbos && nbos install');
+  await first.run('nbos hosts remove gpu2 && systemctl restart nbos && nbos install');
   assert.not.match(await first.run('nbos hosts'), 'gpu2');
   assert.match(await first.ask(ann, 'GET /api/contents/ann/.env'), 'KEY=1');
   assert.match(await first.ask(ann, 'GET /api/contents/ann/disk/table'), 'rows');

@@ -26,7 +26,10 @@ interface Obstacle {
   readonly text: string;
   /** Waiting does not remove the obstacle. */
   readonly isLasting: boolean;
+  readonly advice?: string;
 }
+
+type Status = Pick<SystemStatus, 'kernels'> & Partial<Pick<SystemStatus, 'hosts'>>;
 
 /**
  * Refuses to begin a drain that cannot finish, so that the host stays in service.
@@ -51,7 +54,7 @@ export function refuseKnownLoss({ kernels }: Pick<SystemStatus, 'kernels'>, host
  * @throws NbosError change-refused
  */
 export async function untilSafeToStop(
-  status: () => Promise<Pick<SystemStatus, 'kernels'>>,
+  status: () => Promise<Status>,
   host: string,
   limitMs: number,
   notify: (text: string) => void,
@@ -59,7 +62,10 @@ export async function untilSafeToStop(
   const deadline = performance.now() + limitMs;
   let told = '';
   for (let quiet = 0; ; await sleep(POLL_MS)) {
-    const obstacles = (await status()).kernels.flatMap((kernel) => obstacleOf(kernel, host) ?? []);
+    const now = await status();
+    const obstacles = now.kernels.flatMap(
+      (kernel) => obstacleOf(kernel, host) ?? majorityObstacle(now, kernel, host) ?? [],
+    );
     const text = obstacles.map((each) => each.text).join('; ');
     quiet = obstacles.every(({ isLasting }) => isLasting) ? quiet + 1 : 0;
     if (quiet === QUIET_POLLS && obstacles.length === 0) return;
@@ -67,20 +73,45 @@ export async function untilSafeToStop(
       throw new NbosError(
         'change-refused',
         `stopping ${host} now would lose work: ${text}`,
-        `${quiet === 0 ? 'Run this command again to wait longer' : SAVE_FIRST}. ` +
+        `${quiet === 0 ? 'Run this command again to wait longer' : (obstacles[0]!.advice ?? SAVE_FIRST)}. ` +
           `The host stays out of service until you run nbos hosts enable ${host}.`,
       );
     if (quiet === 0 && text !== told) notify(`waiting: ${(told = text)}`);
   }
 }
 
+/** Says so if a replicated kernel could run no cell anywhere while the host is stopped. */
+export function majorityObstacle(
+  { hosts = [] }: Status,
+  kernel: KernelStatus,
+  host: string,
+): Obstacle | undefined {
+  const voters = kernel.replicas.filter(({ role }) => role !== 'learner');
+  const others = voters.filter((each) => each.host !== host);
+  if (others.length === 0 || others.length === voters.length) return undefined;
+  const down = others.filter(({ role }) => role === 'gone').map((each) => each.host);
+  if ((others.length - down.length) * 2 > voters.length) return undefined;
+  // The gateway soon takes the vote of a removed host away, and then leaves a single replica.
+  const awaited = down.filter((id) => hosts.some((each) => each.id === id && !each.isRetired));
+  const why = down.length === 0 ? 'it has only two' : `${down.join(', ')} is down`;
+  return {
+    text: `${nameOf(kernel)} would lose the majority of its replicas, because ${why}`,
+    isLasting: awaited.length > 0,
+    advice: `Start ${awaited.join(', ')} first, or take it out for good with nbos hosts remove`,
+  };
+}
+
+function nameOf({ id, job, path, user }: KernelStatus): string {
+  const name = job === undefined ? `kernel ${id.slice(0, 8)} ${path}`.trim() : `job ${job}`;
+  return `${name} of ${user}`;
+}
+
 function obstacleOf(kernel: KernelStatus, host: string): Obstacle | undefined {
-  const { id, job, path, user, replicas, executor, queue, saving } = kernel;
+  const { replicas, executor, queue, saving } = kernel;
   const here = replicas.find((replica) => replica.host === host);
   if (here === undefined) return undefined;
-  const name = job === undefined ? `kernel ${id.slice(0, 8)} ${path}`.trim() : `job ${job}`;
   const obstacle = (what: string, isLasting = false): Obstacle => ({
-    text: `${name} of ${user} ${what}`,
+    text: `${nameOf(kernel)} ${what}`,
     isLasting,
   });
   const isExecutor = here.id === executor;

@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import type { KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
+import type { KernelStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient, kernelNamed } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import {
@@ -12,13 +11,11 @@ import {
   numberOf,
   printNote,
   printResult,
-  textOf,
 } from '../../arguments.ts';
-import { refuseKnownLoss, untilSafeToStop } from './drain-wait.ts';
 import { isUnfinished, readOutputs } from './kept-outputs.ts';
 import { insertOutputs } from './notebook-file.ts';
 import { outputsText } from './outputs-text.ts';
-import { hostsText, kernelsText, statusText } from './status-text.ts';
+import { kernelsText, statusText } from './status-text.ts';
 
 const WATCH_MS = 1_000;
 const CLEAR_SCREEN = '\u001b[2J\u001b[H';
@@ -60,40 +57,6 @@ export async function showStatus(given: Arguments): Promise<void> {
 /** Sleeps for `ms`, or until Ctrl-C. */
 async function pause(ms: number): Promise<void> {
   await sleep(ms, undefined, { signal: interruption.signal }).catch(() => undefined);
-}
-
-/** `nbos hosts`: lists the hosts, or drains, enables or revokes one. */
-export async function showHosts(given: Arguments): Promise<void> {
-  const client = connect();
-  const change = textOf(given, 'change');
-  const waitMs = numberOf(given, 'wait');
-  if (waitMs !== undefined && change !== 'drain')
-    throw new NbosError('usage', '--wait needs a drain', 'Write: nbos hosts drain HOST --wait 1h');
-  if (change === 'drain' || change === 'enable' || change === 'revoke') {
-    const host = textOf(given, 'host');
-    if (host === undefined)
-      throw new NbosError('usage', `hosts ${change}: which host?`, 'nbos hosts lists them.');
-    if (waitMs !== undefined) refuseKnownLoss(await client.status(), host);
-    let status = await client.changeHost(host, change, waitMs !== undefined);
-    if (waitMs !== undefined) {
-      const poll = (): Promise<SystemStatus> => {
-        if (interruption.signal.aborted)
-          throw new NbosError(
-            'interrupted',
-            `${host} is still draining`,
-            `To end that: nbos hosts enable ${host}`,
-          );
-        return client.status();
-      };
-      await untilSafeToStop(poll, host, waitMs, (text) => printNote(given, text));
-      printNote(given, `the agent of ${host} can be stopped now`);
-      status = (await poll()).hosts.find(({ id }) => id === host) ?? status;
-    }
-    printResult(given, hostsText([status]), status);
-    return;
-  }
-  const { hosts } = await client.status();
-  printResult(given, hostsText(hosts), hosts);
 }
 
 /** `nbos kernels`: prints a table of the kernels with their hosts and states. */

@@ -1,5 +1,6 @@
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { NbosError } from '../../../core/errors.ts';
@@ -7,16 +8,19 @@ import { counted } from '../../../core/text.ts';
 import { AdminClient } from '../../../live/client/admin-client.ts';
 import { systemOn } from '../../../live/client/running.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
+import { PARTS } from '../../../live/stores/file-store.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult } from '../../arguments.ts';
 import { runChecks } from '../doctor-actions.ts';
 import { dataFolder, readCluster } from '../options/cluster-file.ts';
 import { isOwnHost, readSite } from '../settings/site-file.ts';
+import { joinedHostId } from '../site/joined.ts';
 import { adjustMachine, makeShared, revertMachine } from './adjustments.ts';
 import { prepareDocker } from './docker.ts';
 import { provideJupyterLab } from './jupyterlab.ts';
 import {
   CHECKSUMS,
   DATA,
+  HOST_DATA,
   installedHostData,
   NAME,
   newSite,
@@ -28,7 +32,7 @@ import {
   withFlags,
 } from './layout.ts';
 import { holds, Machine } from './machine.ts';
-import { installHost, withHosts } from './more-hosts.ts';
+import { installHost, rejoinCommand, withHosts } from './more-hosts.ts';
 import {
   certificateIn,
   checkName,
@@ -50,6 +54,7 @@ export async function install(given: Arguments): Promise<void> {
   const program = sharedProgram();
   if ((given['join'] ?? installedHostData()) !== undefined)
     return installHost(machine, given, program);
+  refuseSecondSite();
   const site = wantedSite(machine, given);
   const { url, tlsCert, data = DATA } = site.gateway as Record<string, string | undefined>;
   if (url !== undefined) await checkName(url);
@@ -121,6 +126,9 @@ export async function install(given: Arguments): Promise<void> {
   if (wasRunning && (hasNewSite || hasNewUnit))
     return printResult(given, RESTART_TEXT, { url, needsRestart: true });
   const gpus = await untilServing(dataFolder(readSite(SITE_FILE).gateway.data));
+  // Other servers mount the store before any kernel has been saved in it.
+  if (readCluster(data)?.store === '')
+    mkdirSync(join(data, 'store', PARTS), { recursive: true, mode: 0o700 });
   if (gpus === 0)
     warn(`no GPU was found. Install NVIDIA's driver, then: sudo systemctl restart ${NAME}`);
   printResult(given, readyText(url, gpus, process.env['SUDO_USER']), {
@@ -134,6 +142,7 @@ export async function install(given: Arguments): Promise<void> {
 export function uninstall(given: Arguments): void {
   const machine = machineFor(given, 'uninstall');
   const isInstalled = existsSync(UNIT_FILE);
+  const hostData = installedHostData();
   if (isInstalled) {
     machine.run(['systemctl', 'disable', '--now', NAME]);
     revertMachine(machine);
@@ -141,10 +150,25 @@ export function uninstall(given: Arguments): void {
     machine.run(['systemctl', 'daemon-reload']);
   }
   const removed = isInstalled && !machine.isDryRun;
+  const kept =
+    hostData === undefined
+      ? `Users' files, variables and tokens, ${SITE_FILE} and the account ${NAME} stay.\nTo bring it back: sudo nbos install`
+      : `${hostData} and the users' accounts stay.\nTo bring it back: ${rejoinCommand(hostData) || 'invite this machine again'}\nTo take it out for good, run on the first server: sudo nbos hosts remove ${joinedHostId({ data: hostData }) ?? 'ID'}`;
   const text = removed
-    ? `The service is removed. Users' files, variables and tokens, ${SITE_FILE} and the account ${NAME} stay.\nTo bring it back: sudo nbos install`
+    ? `The service is removed. ${kept}`
     : `Nothing was changed${isInstalled ? '' : `: there is no ${UNIT_FILE}`}.`;
   printResult(given, text, { removed });
+}
+
+/** @throws NbosError change-refused on a former host, which still mounts its site's homes */
+function refuseSecondSite(): void {
+  const rejoin = existsSync(SITE_FILE) || process.getuid?.() !== 0 ? '' : rejoinCommand();
+  if (rejoin === '') return;
+  throw new NbosError(
+    'change-refused',
+    'this machine has joined another server, and this command would found a second site',
+    `To join again: ${rejoin}. For a site of its own, first unmount the other server's directories and delete ${HOST_DATA}.`,
+  );
 }
 
 function machineFor(given: Arguments, command: string): Machine {

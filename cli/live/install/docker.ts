@@ -17,6 +17,6 @@ export async function prepareDocker(settings: Settings, output: Arguments): Prom
   const docker = describedDocker(settings, undefined);
   if (docker === undefined) return;
   await provideImage(docker, output);
-  if (docker.network !== OWN_NETWORK) return;
-  if (await provideOwnNetwork(engineAt(docker.engine, process.env))) printNote(output, REACH);
+  if (await provideOwnNetwork(engineAt(docker.engine, process.env), docker.network))
+    printNote(output, REACH);
 }

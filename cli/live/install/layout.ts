@@ -20,6 +20,7 @@ export const ENVIRONMENT = '/opt/nbos/python';
 /** The line of the unit that lets the agent give each user a cgroup. */
 export const DELEGATED = 'Environment=NBOS_CGROUPS=delegated';
 export const HOSTS_ADDRESS = '0.0.0.0:7400';
+export const HOST_DATA = '/var/lib/nbos-agent';
 const PORT = 8443;
 const HTTPS_PORT = 443;
 
@@ -105,18 +106,29 @@ export function unitText(
     hostData === undefined
       ? `up --quiet --restart-gateway --config ${SITE_FILE}`
       : `agent --quiet --data ${quoted([hostData])}`;
+  const order = hostData === undefined ? '' : 'After=remote-fs.target\n';
+  const required = folders.flatMap((folder) => [
+    '--property',
+    `RequiresMountsFor=${/\s/.test(folder) ? JSON.stringify(folder) : folder}`,
+  ]);
+  const mounts = `# After a power cut, the file server may boot later. systemd never
+# retries a mount that a unit requires, but it restarts a service whose first command has failed.
+ExecStartPre=systemd-run --quiet --wait --collect ${quoted(required)} true
+ExecStartPre=-systemctl start remote-fs.target
+TimeoutStartSec=600
+`;
   return `# Written by "nbos install". Settings are in ${SITE_FILE}${hostData === undefined ? '' : ' on the first server'}.
 
 [Unit]
 Description=NotebookOS
 Wants=network-online.target
 After=network-online.target nss-user-lookup.target nvidia-persistenced.service docker.service
-RequiresMountsFor=${quoted(folders)}
+${order}RequiresMountsFor=${quoted(hostData === undefined ? folders : [hostData])}
 
 [Service]
 # Root starts each kernel as its user. The gateway switches to the account ${NAME}.
 User=root
-# --quiet keeps the administrator's token out of the journal.
+${hostData === undefined ? '' : mounts}# --quiet keeps the administrator's token out of the journal.
 ExecStart=${quoted(program)} ${command}
 Restart=always
 RestartSec=5

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { shellWord } from '../../../core/config/shell-word.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { findingText } from '../../../live/doctor/findings-text.ts';
 import { readInvitation } from '../../../live/keys/invitation.ts';
@@ -7,10 +8,11 @@ import { type Arguments, printNote, printResult, textOf } from '../../arguments.
 import { runChecks } from '../doctor-actions.ts';
 import { readSecret } from '../read-secret.ts';
 import { hostSettings } from '../settings/site-file.ts';
-import { joinedArguments, storedArguments } from '../site/joined.ts';
+import { joinedArguments, joinedHostId, storedArguments } from '../site/joined.ts';
 import { adjustMachine } from './adjustments.ts';
 import { prepareDocker } from './docker.ts';
 import {
+  HOST_DATA,
   HOSTS_ADDRESS,
   installedHostData,
   NAME,
@@ -22,7 +24,6 @@ import type { Machine } from './machine.ts';
 
 /** `nbos install --join` adds a machine to a site, and `--hosts` limits the number of hosts. */
 
-const HOST_DATA = '/var/lib/nbos-agent';
 const SITE_FLAGS = [
   'url',
   'tls-cert',
@@ -62,13 +63,20 @@ export async function installHost(
     );
   const data = resolve(textOf(given, 'data') ?? installedHostData() ?? HOST_DATA);
   if (machine.isDryRun) printNote(given, 'would fetch the site file, and run: nbos doctor');
-  const shared = machine.isDryRun ? [] : await enrol(given, data);
-  await machine.write(UNIT_FILE, unitText(program, [...shared, data], data));
+  const shared = machine.isDryRun ? ['/home'] : await enrol(given, data);
+  await machine.write(UNIT_FILE, unitText(program, shared, data));
   await adjustMachine(machine, program);
   machine.run(['systemctl', 'daemon-reload']);
   machine.run(['systemctl', 'enable', '--now', NAME]);
   const text = 'The service is started. On the first server, sudo nbos hosts shows when it is up.';
   printResult(given, machine.isDryRun ? 'Nothing was changed.' : text, { data });
+}
+
+/** The command that installs a machine again which has joined with `data`; '' if it has not. */
+export function rejoinCommand(data = HOST_DATA): string {
+  const host = joinedHostId({ data });
+  const place = data === HOST_DATA ? '' : ` --data ${shellWord(data)}`;
+  return host === undefined ? '' : `sudo nbos install --join ${host}${place}`;
 }
 
 /** Fetches keys and settings, and checks this machine. Returns the directories that hosts share. */

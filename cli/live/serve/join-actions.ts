@@ -7,10 +7,8 @@ import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
 import {
   type Agent,
-  engineAt,
   type GpuAccess,
   HostAccounts,
-  provideOwnNetwork,
   type Reach,
   type RuntimeFactory,
   recallHost,
@@ -19,7 +17,6 @@ import {
   startAgent,
   withoutFailed,
 } from '../../../live/agent/index.ts';
-import { OWN_NETWORK } from '../../../live/grants/network.ts';
 import { type HostKeys, readHostKeys } from '../../../live/keys/host-keys.ts';
 import { consistentLimits } from '../../../live/options.ts';
 import { sharedUrl } from '../../../live/stores/open-store.ts';
@@ -96,8 +93,6 @@ export async function joinSystem(
   const log = openLog(data, id, limits);
   const place = { id, data, keys, gateways, reach, workspace, hostLimits, log };
   const gpus = await gpusOf(describedGpus(given), docker, log, limits, resolve(data, 'hosts', id));
-  if (isInvited && docker?.network === OWN_NETWORK)
-    await provideOwnNetwork(engineAt(docker.engine, process.env));
   const runtimes = await runtimesOf(given, place, gpus.gpuAccess).catch(async (error) => {
     // Build the image here, so that an invited host joins with a single command.
     if (!isInvited || error.code !== 'image-missing' || docker === undefined) throw error;

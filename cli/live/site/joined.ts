@@ -102,6 +102,11 @@ export function storedArguments(given: Arguments): Arguments | undefined {
   return joined && argumentsOf(given, joined);
 }
 
+/** The id under which this machine has joined by invitation, if it has. */
+export function joinedHostId(given: Arguments): string | undefined {
+  return readJoined(folderOf(given))?.host;
+}
+
 function argumentsOf(given: Arguments, { flags }: Joined): Arguments {
   const folder = folderOf(given);
   const own = { keys: join(folder, 'host.keys'), config: join(folder, 'site.json') };

@@ -1,3 +1,4 @@
+import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import type { ContainerCreateOptions, HostConfig } from 'dockerode';
 import type { GpuCreation } from '../gpu/access.ts';
@@ -56,6 +57,10 @@ const PIDS_PER_CPU = 512;
 const MIN_PIDS = 4_096;
 /** The default size of /dev/shm, as on Linux itself. Its content counts against the memory limit. */
 const SHM_SHARE = 1 / 2;
+/** The limit of open files lies between these. The larger is what systemd lets a service have. */
+const MIN_OPEN_FILES = 8_192;
+const MAX_OPEN_FILES = 524_288;
+const OWN_LIMITS = '/proc/self/limits';
 
 /** A bind mount of a host path at the same path in the container. */
 export function bindOf(path: string): ContainerRequest['mounts'][number] {
@@ -99,6 +104,17 @@ function hostnameOf({ name }: ContainerRequest): string {
   return `nbos-${name.split('-').at(-1)}`;
 }
 
+/**
+ * From version 29, Docker allows 1,024 open files, which a data loader's workers use up. Containers
+ * get this process's limit, because a nested engine fails to start them with a higher one.
+ */
+function openFilesLimit(): NonNullable<HostConfig['Ulimits']> {
+  const limits = existsSync(OWN_LIMITS) ? readFileSync(OWN_LIMITS, 'utf8') : '';
+  const own = Number(/^Max open files\s+\S+\s+(\d+)/m.exec(limits)?.[1] ?? MAX_OPEN_FILES);
+  const max = Math.min(own, MAX_OPEN_FILES);
+  return max < MIN_OPEN_FILES ? [] : [{ Name: 'nofile', Soft: max, Hard: max }];
+}
+
 function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): HostConfig {
   const { network, limits, seccomp, gpus } = settings;
   const { mounts, niced } = request;
@@ -130,7 +146,7 @@ function hostConfigOf(settings: ContainerSettings, request: ContainerRequest): H
     MemorySwap: memory,
     PidsLimit: limits.pids < 0 ? Math.max(MIN_PIDS, pids) : limits.pids || null,
     ...(shmBytes > 0 && { ShmSize: shmBytes }),
-    Ulimits: [{ Name: 'core', Soft: 0, Hard: 0 }],
+    Ulimits: [{ Name: 'core', Soft: 0, Hard: 0 }, ...openFilesLimit()],
     LogConfig: { Type: 'json-file', Config: { 'max-size': '1m', 'max-file': '1' } },
     RestartPolicy: { Name: 'no' },
     Devices: gpus.devices.map((path) => ({

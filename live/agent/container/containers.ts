@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type Docker from 'dockerode';
+import pLimit from 'p-limit';
 import type { HostEnvironment, Rights } from '../../grants/grant.ts';
 import type { GpuAccess, GpuCreation } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
@@ -27,7 +28,7 @@ import { imageOf } from './image.ts';
 import { type Lifeline, openLifeline } from './lifeline.ts';
 import type { EngineLimits } from './limits.ts';
 import { LABELS } from './names.ts';
-import { isOpenNetwork } from './network.ts';
+import { isOpenNetwork, provideOwnNetwork } from './network.ts';
 import { removed, removeLater } from './removal.ts';
 import { limitsOn } from './standard-limits.ts';
 import { type Owner, own, StateShare } from './state-share.ts';
@@ -96,6 +97,7 @@ export async function containerFactory(host: ContainerHost): Promise<KernelFacto
   };
   const searched = searchedIn(image);
   const cdi = await cdiDevices(info);
+  await provideOwnNetwork(engine, host.network);
   const openNetwork = (await isOpenNetwork(engine, host.network)) ? host.network : undefined;
   const place = new ContainerPlace({ openNetwork, engine, host, settings, cdi, owner, searched });
   const { quotaBytes, log } = host;
@@ -140,6 +142,7 @@ class ContainerPlace implements KernelPlace {
   readonly advice =
     'Use an image whose python3 has ipykernel (`nbos image build` makes one); nbos doctor checks it.';
   readonly #parts: PlaceParts;
+  readonly #networkQueue = pLimit(1);
   /**
    * The containers that `close` must kill. Includes those still starting, because the engine
    * completes a start even if the agent stops waiting for it.
@@ -329,6 +332,8 @@ class ContainerPlace implements KernelPlace {
     };
     // The agent cannot change the variable in every language, and an empty one hides all GPUs.
     if (lacksHelper) delete gpus.env['CUDA_VISIBLE_DEVICES'];
+    // Older engines accept two networks of one name, and then cannot use either.
+    await this.#networkQueue(() => provideOwnNetwork(engine, settings.network));
     const creation = creationOf({ ...settings, gpus }, request);
     const what = `start of a kernel from ${image}`;
     const create = (docker: Docker): Promise<Docker.Container> => docker.createContainer(creation);

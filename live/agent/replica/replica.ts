@@ -516,7 +516,8 @@ export class KernelReplica implements Replica, GroupMachine {
     const group = this.#group;
     const { role, config } = group.node;
     const removesVoter = remove !== undefined && config.voters.includes(remove);
-    if (removesVoter && role === 'leader' && (this.latestMeta ?? this.#meta).replicas === 1)
+    const leavesOne = config.voters.length === 2 || (this.latestMeta ?? this.#meta).replicas === 1;
+    if (removesVoter && role === 'leader' && leavesOne)
       await keepLastCopy({ ...this.#options, table: this.#table, group }, remove);
     await group.changeMembers(add, remove);
   }

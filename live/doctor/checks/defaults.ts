@@ -13,8 +13,8 @@ export function newerDefaultsText({ current, newest, changes }: NewerDefaults): 
       ({ name, from, to, effect }) => `${name} from ${from} to ${to} (${effect})`,
     ),
     advice:
-      `To adopt them, restart the gateway with --defaults ${newest}, or set gateway.defaults in the ` +
-      'site file. What you have set yourself stays.',
+      `To adopt them, set gateway.defaults to ${newest} in the site file, and restart the gateway. ` +
+      `Without a site file, restart it with --defaults ${newest}. What you have set yourself stays.`,
   };
 }
 

@@ -1,7 +1,12 @@
 import { stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
-import { isOpenNetwork, missingBpftool, refuseUnfit } from '../../agent/index.ts';
+import {
+  isOpenNetwork,
+  missingBpftool,
+  provideOwnNetwork,
+  refuseUnfit,
+} from '../../agent/index.ts';
 import { openNetworkText, SAFE_NETWORK_HINT } from '../../grants/network.ts';
 import { hasSeccomp, infoOf } from '../engine-info.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
@@ -159,6 +164,8 @@ export const NETWORK: Check = {
   applies: ({ docker }) => docker !== undefined && docker.network !== 'none',
   async run({ engine, docker }) {
     const { network } = docker!;
+    // An agent would do the same, and the later checks start containers on that network.
+    await provideOwnNetwork(engine!, network);
     if (await isOpenNetwork(engine!, network))
       return [warning(openNetworkText(network), SAFE_NETWORK_HINT)];
     return [ok(`the network ${network} is set to keep containers apart`)];

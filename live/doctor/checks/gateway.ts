@@ -12,15 +12,18 @@ export const GATEWAY: Check = {
   name: 'gateway',
   applies: ({ gateway }) => gateway !== undefined,
   async run({ gateway }) {
-    const { hosts, gateway: about } = await new AdminClient(gateway!).status();
+    const { hosts: all, gateway: about } = await new AdminClient(gateway!).status();
+    const hosts = all.filter(({ isRetired }) => !isRetired);
     const found = `${about.url}, version ${about.version}, policy ${about.policy}`;
-    const up = hosts.filter((host) => host.up);
+    const up = hosts.filter((host) => host.up && !host.isSuspect);
     const drained = hosts.filter(
       (host) => !host.up && (host.isDrained || host.state === 'drained'),
     );
     const idle = hosts.filter(({ state }) => state === 'idle');
     const spare = [...drained, ...idle];
-    const down = hosts.filter((host) => !host.up && !spare.includes(host)).map(({ id }) => id);
+    const down = hosts
+      .filter((host) => !up.includes(host) && !spare.includes(host))
+      .map(({ id }) => id);
     if (up.length === 0) {
       const todo =
         drained.length > 0
@@ -35,7 +38,7 @@ export const GATEWAY: Check = {
     return [
       warning(
         `${found}: ${up.length} of ${hosts.length} hosts are up; not ${down.join(', ')}`,
-        'Run nbos doctor on those, and check that their agents run.',
+        'Run nbos doctor on those, and check that their agents run. If one is gone for good: nbos hosts remove ID.',
       ),
     ];
   },

@@ -207,7 +207,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
 }
 
 function hostRoutes({ admin }: AdminParts): Route[] {
-  return (['drain', 'enable', 'revoke'] as const).map((verb) => ({
+  return (['drain', 'enable', 'remove', 'revoke'] as const).map((verb) => ({
     method: 'POST',
     path: `/nbos/hosts/:id/${verb}`,
     admin: true,

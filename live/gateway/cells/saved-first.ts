@@ -85,8 +85,12 @@ export class SavedFirst {
    */
   flush(kernel: LiveKernel, leaving: number | undefined): Promise<unknown> | undefined {
     const { log, waiters, isLost, notifyLifecycle } = this.#options;
-    const { host, position, member = 0 } = kernel.members.get(kernel.executor) ?? {};
-    if (host === undefined || member !== leaving || isLost(host)) return undefined;
+    const last = kernel.members.get(kernel.executor);
+    if (last === undefined || last.member !== leaving) return undefined;
+    const { host, position, member } = last;
+    // A host that is awaited for another kernel's cell is not lost yet.
+    const isAway = (): boolean => last.givenUp || isLost(host);
+    if (isAway()) return undefined;
     const isLogged = position?.kept === undefined && lagOf(kernel.report) === '';
     if (isLogged && kernel.original === undefined) return undefined;
     const over = new AbortController();
@@ -95,7 +99,7 @@ export class SavedFirst {
       .catch((err) => {
         if (!over.signal.aborted) log.warn({ err, kernel: kernel.id }, 'a kernel was not flushed');
       });
-    const isGone = (): boolean => isLost(host) || (isLogged && kernel.original === undefined);
+    const isGone = (): boolean => isAway() || (isLogged && kernel.original === undefined);
     const gone = waiters.until(isGone, undefined, over.signal);
     return Promise.race([flushed, gone]).finally(() => over.abort());
   }

@@ -116,7 +116,7 @@ export class Enrolment {
       throw new NbosError(
         'change-refused',
         `${known.size} hosts have keys already`,
-        'Raise gateway.hosts in the site file, or remove a host with nbos hosts revoke.',
+        'Raise gateway.hosts in the site file, or remove a host with nbos hosts remove.',
       );
     await allow(keysFolder, host, key);
     log.info({ host }, 'a host has joined by invitation');

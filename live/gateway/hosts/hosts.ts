@@ -19,6 +19,8 @@ import { DiskForecast } from './disk-forecast.ts';
 import { type HostNote, noteText } from './note.ts';
 
 const FAILURE_CHARS = 300;
+/** How long after the gateway's start a host that it has never heard of counts as retired. */
+const UNKNOWN_HOST_MS = 60_000;
 
 export interface HostsOptions
   extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs' | 'usesAllGpus'> {
@@ -66,6 +68,8 @@ export interface LiveHost {
   isLost: boolean;
   /** the operator has revoked the host's key, so it will not return */
   isRevoked: boolean;
+  /** `nbos hosts remove` has revoked the host, so the status leaves it out */
+  isRemoved?: boolean;
   hello: AgentHello | undefined;
   /**
    * The host's last report of its kernels (`hello`) may be out of date, because the host was lost
@@ -206,6 +210,11 @@ export class Hosts {
     return (this.#hosts.get(id)?.number ?? -1) !== -1;
   }
 
+  /** Whether the host has left for good. A new gateway is not told of hosts that were revoked. */
+  isRetired(id: string): boolean {
+    return this.#hosts.get(id)?.isRevoked ?? this.#options.loop.now() > UNKNOWN_HOST_MS;
+  }
+
   isHeard(id: string): boolean {
     const host = this.#hosts.get(id);
     return host !== undefined && this.#isHeard(host);
@@ -261,6 +270,7 @@ export class Hosts {
     host.hello = hello;
     host.stale = false;
     host.isRevoked = false;
+    host.isRemoved = false;
     host.isLost = false;
     host.linked = true;
     host.lastHeartbeatAt = this.#options.monotone();

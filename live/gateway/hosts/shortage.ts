@@ -38,3 +38,14 @@ export function shortageNotice(state: State, hosts: Hosts, kernel: LiveKernel): 
   if (shortage === '' || kernel.lacksMajority((host) => hosts.isUp(host))) return '';
   return `the kernel ${shortage}.`;
 }
+
+/** Whether the kernel runs a cell on the host, or has no majority of replicas without it. */
+export function needsHost(hosts: Hosts, kernel: LiveKernel, id: string): boolean {
+  const voters = [...kernel.members.values()].filter(({ joined }) => joined);
+  const here = voters.find(({ host }) => host === id);
+  if (here === undefined) return false;
+  if (kernel.running?.executor === here.member && hosts.isHeard(id)) return true;
+  // The store has the variables of a kernel whose process lasts only for one cell.
+  if (kernel.isPerCell) return false;
+  return kernel.reachable((host) => host !== id && hosts.isHeard(host)).length * 2 <= voters.length;
+}

@@ -60,6 +60,7 @@ export class LifecycleRunner {
       core,
       isUp: (host) => hosts.isUp(host),
       isHeard: (host) => hosts.isHeard(host),
+      isRetired: (host) => hosts.isRetired(host),
       hostWithStore: () =>
         hosts.all().find(({ id, hello }) => hosts.isHeard(id) && hello!.store !== 'none')?.id,
       spareHosts: () => options.provisioning.spareHosts,

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert';
 import { untilSafeToStop } from '../../../cli/live/inspect/drain-wait.ts';
-import type { KernelStatus } from '../../../live/api/admin-types.ts';
+import type { HostStatus, KernelStatus } from '../../../live/api/admin-types.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 
 const test = virtualSuite();
@@ -19,6 +19,7 @@ async function waitThrough(states: object[], host = 'h1'): Promise<string> {
     queue: [],
   };
   const status = async () => ({
+    hosts: [{ id: 'h2' }, { id: 'h3' }] as HostStatus[],
     kernels: [
       { ...idle, ...(states.length > 1 ? states.shift() : states[0]) } as unknown as KernelStatus,
     ],
@@ -42,6 +43,18 @@ test('a drain waits for the cell, its saving and a move that begins late', async
     {},
   ]);
   assert.match(told, /^.*running\n.*being saved.*\n.*moving\nsafe$/);
+});
+
+test('a drain says that it would break a majority, and waits while a removed host votes', async () => {
+  const second = { id: 'k/2', host: 'h2', role: 'follower' };
+  const beside = (host: string, role: string) => ({ replicas: [HERE, second, { host, role }] });
+  assert.is(await waitThrough([beside('h3', 'follower')]), 'safe');
+  assert.match(
+    await waitThrough([beside('h3', 'gone')]),
+    /^change-refused: .* would lose the majority of its replicas, because h3 is down$/,
+  );
+  const shrinking = [beside('removed', 'gone'), { replicas: [HERE, second] }, {}];
+  assert.match(await waitThrough(shrinking), /^waiting: .*\nwaiting: .*only two\nsafe$/);
 });
 
 test('a cell that outlasts the wait, and state that cannot be saved, are named', async () => {

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener, type Server } from 'node:http';
 import { tmpdir } from 'node:os';
@@ -162,6 +163,9 @@ test('no option of a container opens it', () => {
   assert.is(HostConfig?.Privileged, false);
   assert.is(HostConfig?.ReadonlyRootfs, true);
   assert.is(HostConfig?.NetworkMode, 'none');
+  const openFiles = HostConfig?.Ulimits?.find(({ Name }) => Name === 'nofile')?.Soft ?? 0;
+  const allowed = Number(execFileSync('sh', ['-c', 'ulimit -Hn']));
+  assert.is(openFiles, allowed < 8_192 ? 0 : Math.min(allowed || Infinity, 524_288));
   const [first, profile] = HostConfig?.SecurityOpt ?? [];
   assert.is(first, 'no-new-privileges');
   assert.is(profile, `seccomp=${seccompProfile()}`);

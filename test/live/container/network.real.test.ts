@@ -46,6 +46,17 @@ async function visitAnn(): Promise<string> {
   );
 }
 
+testWithPart(test, missing, 'a missing network nbos is created, also after a prune', async () => {
+  const { docker } = engines.all[0]!;
+  site = new Site();
+  await start('nbos');
+  await docker.getNetwork('nbos').remove();
+  assert.match(await visitAnn(), /^TimeoutError/);
+  const mtuOf = async (name: string) =>
+    (await docker.getNetwork(name).inspect()).Options?.['com.docker.network.driver.mtu'];
+  assert.is(await mtuOf('nbos'), (await mtuOf('bridge')) ?? 'the bridge has no MTU');
+});
+
 testWithPart(test, missing, 'the advised network keeps users apart', async () => {
   site = new Site();
   await start('apart');

@@ -275,4 +275,17 @@ test('a kernel that is recovered on the only host runs there, and the status cou
   assert.match(statusText(admin.status(BOSS)), '1 kernel with 1 of 3 replicas');
 });
 
+test('a host is removed only when no kernel needs it, and then leaves the list', async () => {
+  const kernel = await create(kit);
+  await allReady(kernel);
+  const [first, second, third] = [...kit.agents.groups.get(kernel)!.addresses.values()];
+  const spare = kit.agents.hosts.find((host) => ![first, second, third].includes(host))!;
+  for (const host of [spare, third!]) kit.agents.kill(host);
+  await until(() => !kit.controlPlane.hosts.isUp(third!), 'a replica is lost');
+  const refusal = await admin.removeHost(second!).catch(({ message }) => message);
+  assert.match(refusal, `cannot go on without it: ${kernel.slice(0, 8)}`);
+  await admin.removeHost(third!);
+  assert.not(admin.status(BOSS).hosts.some(({ id }) => id === third));
+});
+
 test.run();

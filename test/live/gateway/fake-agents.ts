@@ -232,6 +232,8 @@ export class FakeAgents {
   destroy(host: string): void {
     this.kill(host);
     this.pooled.get(host)!.clear();
+    for (const group of this.#logs.every())
+      if (group.addresses.get(group.leader) === host) group.leader = 0;
     for (const kernel of this.groups.keys()) this.#logs.clear(host, kernel, -1);
   }
 

@@ -243,6 +243,10 @@ export class FakeAdmin implements AdminService {
     return [{ cell: 0, msgId: 'm1', count: 1, state: 'ok' as const, code: '1', cellId: '' }];
   }
 
+  removeHost(id: string) {
+    return this.revokeHost(id);
+  }
+
   async compareHosts() {
     return [];
   }

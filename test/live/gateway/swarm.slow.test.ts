@@ -103,8 +103,9 @@ for (const extra of ['jobs', 'full disks'] as const)
   test(`it holds on a new site with ${extra}`, () =>
     liveAll(seedsWith(Math.ceil(SEEDS / 4), NEW_SITE_REGRESSIONS), 'new', extra));
 
-test('it holds on a new site whose hosts cannot always reach each other', () =>
-  liveAll(seedsWith(Math.ceil(SEEDS / 10), []), 'new', 'closed ports'));
+for (const extra of ['closed ports', 'a removed host'] as const)
+  test(`it holds on a new site with ${extra}`, () =>
+    liveAll(seedsWith(Math.ceil(SEEDS / 10), []), 'new', extra));
 
 for (const extra of ['joining hosts', 'a failing cloud'] as const)
   test(`it holds on a growing site with ${extra}`, () =>

@@ -13,6 +13,8 @@ export interface View {
   readonly core: Readonly<State>;
   isUp(host: string): boolean;
   isHeard(host: string): boolean;
+  /** whether the host has left the site for good */
+  isRetired(host: string): boolean;
   /** a connected host that can read the store */
   hostWithStore(): string | undefined;
   /** the number of further hosts that a new kernel can expect for its standby replicas */

@@ -13,8 +13,8 @@ import { leave } from './replica.ts';
 
 /**
  * Gives a kernel as many replicas as the hosts allow, up to the site's target. `meta.replicas`
- * changes first, and the scheduler follows. A kernel goes back to one replica only while no second
- * one can have voted, so no copy that counts is ever dropped.
+ * changes first, and the scheduler follows. Here a kernel goes back to one replica only while no
+ * second one can have voted, so no copy that counts is dropped; see also retired.ts.
  */
 
 /**

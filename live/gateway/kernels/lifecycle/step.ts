@@ -11,6 +11,7 @@ import { evict, leave, newReplica } from './replica.ts';
 import { resize } from './resizing.ts';
 import { beginEmpty, restart, restarted } from './restart.ts';
 import { askStore, restoreAsked, restoring } from './restore.ts';
+import { shrinkToSite } from './retired.ts';
 import { founded, started, startReplicas, stop, woken } from './starts.ts';
 import { hasLivingLog, isWorthRetaining } from './status.ts';
 import { dropStrandedReplica } from './stranded.ts';
@@ -173,6 +174,7 @@ function tick(context: Context): void {
   // Resize the kernel only if no effect is pending: the scheduler does not yet know of a replica
   // that `readopt` has restored.
   if (effects.length === 0) resize(context);
+  if (effects.length === 0) shrinkToSite(context);
   if (effects.length === 0) dropStrandedReplica(context);
   if (links.size > 0 && !isRetained) kernel.activity.seenOpen(context.dateMs);
   if (life.restart !== undefined && context.now > life.restart.until) restarted(context);

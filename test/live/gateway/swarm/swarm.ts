@@ -7,6 +7,7 @@ import { lcp } from '../../../../core/policies/lcp.ts';
 import { reservation } from '../../../../core/policies/reservation.ts';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
+import { needsHost } from '../../../../live/gateway/hosts/shortage.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
 import { NEWEST_RELEASE } from '../../../../live/site-defaults.ts';
 import { SuspensionsServe } from '../../../support/suspensions-serve.ts';
@@ -91,7 +92,13 @@ function drawsOf(seed: number): (n: number) => number {
 }
 
 /** What a life has besides notebooks. Without it, a seed draws what it always has. */
-export type Extra = 'jobs' | 'full disks' | 'joining hosts' | 'a failing cloud' | 'closed ports';
+export type Extra =
+  | 'jobs'
+  | 'full disks'
+  | 'joining hosts'
+  | 'a failing cloud'
+  | 'closed ports'
+  | 'a removed host';
 /** A new site with real GPUs, or one of the KINDS with the defaults of 0.3.0. */
 export type Site = 'new' | 'old';
 type About = { kernel?: string; member?: number };
@@ -128,6 +135,7 @@ export class Swarm {
   readonly #cloud: FakeCloud | undefined;
   /** whether the site gains hosts, so that its kernels have one replica or three */
   readonly #grows: boolean;
+  readonly #shrinks: boolean;
 
   constructor(seed: number, site: Site, extra?: Extra) {
     const draw = drawsOf(seed);
@@ -135,7 +143,8 @@ export class Swarm {
     this.#site = site;
     this.#draw = draw;
     this.#grows = extra === 'joining hosts' || extra === 'a failing cloud';
-    const sizes = this.#grows ? [3, 4, 5] : [1, 2, 2, 3, 4, 4];
+    this.#shrinks = extra === 'a removed host';
+    const sizes = this.#shrinks ? [3, 3, 4] : this.#grows ? [3, 4, 5] : [1, 2, 2, 3, 4, 4];
     const hosts = kind.provisioner ? 4 : sizes[draw(sizes.length)]!;
     this.agents = new FakeAgents(hosts, HEARTBEAT_MS);
     this.#joined = this.agents.hosts.slice(
@@ -193,6 +202,7 @@ export class Swarm {
     if (extra === 'full disks')
       for (const max of [1, 8]) this.#actions.push(['fill a disk', () => this.#fillDisk(max)]);
     if (extra === 'closed ports') this.#actions.push(['close a port', () => this.#closePort()]);
+    if (this.#shrinks) this.#actions.push(['remove a host', () => this.#removeHost()]);
     if (this.#grows) this.#actions.push(...this.#growthActions());
     this.history.push(
       `${kind.name} ${JSON.stringify({ hosts, store: this.agents.hasStore, limits })}`,
@@ -243,6 +253,20 @@ export class Swarm {
     await pause(this.#draw(100));
   }
 
+  /** Takes one host out for good as soon as no kernel needs it, and lets kernels begin to shrink. */
+  async #removeHost(): Promise<void> {
+    const { hosts, table } = this.#controlPlane;
+    const host = this.#joined[this.#draw(this.#joined.length)]!;
+    if (this.#joined.length < this.agents.hosts.length || this.#down.size > 0) return;
+    await this.#endCells();
+    if ([...table].some((kernel) => needsHost(hosts, kernel, host))) return;
+    this.history.push(`  ${host} is removed`);
+    this.#joined.splice(this.#joined.indexOf(host), 1);
+    this.agents.destroy(host);
+    hosts.revoke(host);
+    await pause(this.#draw(2_500));
+  }
+
   /** The hosts that have an agent, even if they are away. */
   get #existing(): string[] {
     return this.agents.hosts.filter(
@@ -276,7 +300,7 @@ export class Swarm {
 
   /** A kernel's log may be on one host only. */
   get #isSingle(): boolean {
-    return this.#options.config!.replicas === 1 || this.#grows;
+    return this.#options.config!.replicas === 1 || this.#grows || this.#shrinks;
   }
 
   get #isPerCell(): boolean {
@@ -697,9 +721,14 @@ export class Swarm {
   }
 
   get #hasLostHosts(): boolean {
-    return ['lose a host', 'lose a majority', 'reboot', 'fill a disk', 'close a port'].some(
-      (name) => this.#happened.has(name),
-    );
+    return [
+      'lose a host',
+      'lose a majority',
+      'reboot',
+      'fill a disk',
+      'close a port',
+      'remove a host',
+    ].some((name) => this.#happened.has(name));
   }
 
   /** A per-cell kernel goes on with what the store has when its host is lost. */
@@ -757,6 +786,10 @@ export class Swarm {
     for (const notebook of this.#inState('open')) await this.#checkVariables(notebook);
     this.#check();
     if (this.#grows && !this.#cloud) await this.#kernelsGrow();
+    const isShrunk = ({ kernel }: Notebook): boolean =>
+      this.agents.groups.get(kernel)!.addresses.size === 1;
+    if (this.#shrinks && this.#joined.length === 2)
+      await this.#until(() => this.#inState('open').every(isShrunk), 'kernels shrink');
     if (this.#options.provisioner === undefined) await this.#deleteAll();
     await this.#until(() => this.#sweep?.finish() ?? true, 'all jobs end');
     if (!this.#hasLostHosts) this.#sweep?.checkUnharmed();
@@ -778,7 +811,12 @@ export class Swarm {
     if (!this.#isSingle) {
       const unbegun = givenUp.filter((id) => !begun.has(id));
       assert.equal(unbegun, [], 'cells failed that had not begun');
-    } else if (!this.#isPerCell && !this.#grows && (hosts.length === 1 || !hasStore))
+    } else if (
+      !this.#isPerCell &&
+      !this.#grows &&
+      !this.#shrinks &&
+      (hosts.length === 1 || !hasStore)
+    )
       assert.equal(givenUp, [], 'cells were given up for nothing');
   }
 
