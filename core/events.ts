@@ -127,8 +127,8 @@ export interface HostSuspected {
   on: boolean;
 }
 /**
- * A host lacks a link to some other hosts, or (`on` false) has them all again. While it is apart, no
- * kernel gets replicas both there and elsewhere.
+ * A host lacks a link to some other hosts, or (`on` false) has them all again. While it is apart,
+ * no kernel gets replicas both there and elsewhere.
  */
 export interface HostApart {
   kind: 'host-apart';

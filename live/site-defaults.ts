@@ -86,6 +86,15 @@ const CHANGES = {
       jobsShareGpus: [1, 'terminals, and jobs without --gpus, share a GPU like cells'],
     },
   },
+  '0.7.0': {
+    limits: {
+      outageWaitMs: [600_000, 'a running cell waits ten minutes for a silent host'],
+      patienceShare: [
+        0,
+        'a host that is cut off pauses every cell at once, so an interrupt frees it',
+      ],
+    },
+  },
 } as const satisfies Record<string, Changes>;
 
 export type DefaultsRelease = keyof typeof CHANGES;

@@ -8,6 +8,7 @@ import { whyNotMoved } from '../core/kernels/moves.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
 import type { Core } from '../core/scheduler.ts';
+import { type Execution, isUnderWay } from '../core/state/execution.ts';
 import { Engine, type Observer } from '../sim/engine.ts';
 import { configFor } from '../sim/policy-file.ts';
 import { synthesize } from '../traces/synthesize/index.ts';
@@ -80,6 +81,48 @@ for (const policy of Object.values(POLICIES)) {
     assert.is(failures.join('\n'), '');
   });
 }
+
+/** Finds a cell that starts on a silent host, or while its kernel's last one may run on one. */
+class SilentRuns implements Observer {
+  core: Core | undefined;
+  readonly faults: string[] = [];
+  met = 0;
+
+  before(): void {}
+
+  after(_: Event, effects: readonly Effect[]): void {
+    if (this.core === undefined) return;
+    const { hosts, executions } = this.core.state;
+    const silent = executions.slots.filter(
+      (each) => isUnderWay(each) && hosts[each.host]?.isSuspect,
+    );
+    this.met += silent.length;
+    for (const effect of effects) {
+      if (effect.kind !== 'execute') continue;
+      const isBeside = ({ session, slot }: Execution): boolean =>
+        session === effect.session && slot !== effect.execution;
+      if (silent.some(isBeside)) this.faults.push(`a second cell of session ${effect.session}`);
+    }
+  }
+}
+
+test('while hosts are silent for long, no kernel gets a second running cell', () => {
+  const observer = new SilentRuns();
+  for (const policy of Object.values(POLICIES).filter(({ replicated }) => replicated))
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + Math.ceil(COUNT / 5); seed++) {
+      const engine = heavyRun(policy, seed, observer);
+      const dice = new Dice(seed);
+      const { state } = engine.core;
+      observer.core = engine.core;
+      for (let slices = 0; slices < 100 && engine.advance(50, 24 * HOUR_MS); slices++) {
+        engine.core.check();
+        const host = dice.of([0, ...state.up]);
+        engine.dispatch({ kind: 'host-suspected', at: state.now, host, on: dice.chance(40) });
+      }
+      assert.equal(observer.faults, [], `NBOS_SEED=${seed} ${policy.name}`);
+    }
+  assert.ok(observer.met > 0, 'no cell ran on a silent host');
+});
 
 /** Every question that commands and pages ask of the scheduler. */
 function askEverything({ state }: Core): void {

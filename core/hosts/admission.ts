@@ -32,8 +32,8 @@ export function couldHold(state: State, host: Host, session: Session): boolean {
 }
 
 /**
- * Whether the host is ruled out for a new replica of this session, because the host already has one,
- * recently failed to start a container, or could not reach the other replicas.
+ * Whether the host is ruled out for a new replica of this session, because the host already has
+ * one, recently failed to start a container, or could not reach the other replicas.
  */
 export function isBarredFrom(state: State, host: Host, session: Session): boolean {
   if (awaitsRetry(state, host, session) || holdsReplica(session, host.id)) return true;

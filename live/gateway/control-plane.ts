@@ -31,7 +31,7 @@ import { Pools } from './hosts/prewarm-pools.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { reportGpuMemory } from './hosts/shared-gpus.ts';
-import { type GiveUp, isAwaited } from './hosts/silence.ts';
+import { type GiveUp, isAwaited, outageNotice } from './hosts/silence.ts';
 import { TimeLimits } from './hosts/time-limits.ts';
 import { type ArchivedFile, ArchivedKernels } from './kernel-control/archived.ts';
 import { forkKernel } from './kernel-control/forks.ts';
@@ -183,6 +183,7 @@ export class ControlPlane {
       isHeard: (host) => this.hosts.isHeard(host),
       isApart: (host) =>
         loop.core.state.hosts[this.hosts.get(host)?.number ?? -1]?.isApart === true,
+      isOutOfReach: (kernel) => this.#isOutOfReach(kernel),
       isDraining: () => this.draining,
       onNamed: (kernel) => this.#witness.named?.(kernel),
       notifyLifecycle: (kernel, event) => this.lifecycle.step(kernel, event),
@@ -242,6 +243,7 @@ export class ControlPlane {
       delivery,
       limits.waitNoticeMs,
       allowance,
+      (kernel) => (base.isOutOfReach(kernel) ? outageNotice({ limits, hosts }, kernel) : ''),
       options.secretsNote,
     );
     this.#refusals = new Refusals(delivery);
@@ -379,6 +381,13 @@ export class ControlPlane {
         }
       },
     };
+  }
+
+  #isOutOfReach(kernel: LiveKernel): boolean {
+    const member = kernel.members.get(kernel.running?.executor ?? 0);
+    if (member === undefined) return false;
+    const host = this.hosts.get(member.host);
+    return host?.number === -1 || host?.isSuspect !== false || this.gaps.isolates(kernel, member);
   }
 
   #memberLost(kernel: LiveKernel, member: Member, kind: 'host-lost' | 'given-up'): void {

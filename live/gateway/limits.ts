@@ -55,6 +55,11 @@ const GATEWAY = {
     { type: 'number', min: 0, max: 1 },
   ],
   patienceMostMs: [GRACE_PERIOD.mostMs, 'longest grace period for a silent host'],
+  outageWaitMs: [
+    0,
+    'how long a running cell waits for a silent host, unless it is interrupted',
+    OR_ZERO,
+  ],
   unsteadyMs: [60_000, 'a host that is lost twice within this time counts as flapping'],
   unsteadyWaitMs: [
     2_000,

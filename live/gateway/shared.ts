@@ -26,6 +26,8 @@ export interface Shared {
   isHeard: (host: string) => boolean;
   /** whether the host lacks a link to other hosts; see hosts/gaps.ts */
   isApart: (host: string) => boolean;
+  /** whether the kernel's running cell is on a host that is silent, or cut off from its peers */
+  isOutOfReach: (kernel: LiveKernel) => boolean;
   /** the gateway is shutting down, and takes no new work */
   isDraining: () => boolean;
   /** Records that a kernel got its session number in the scheduler, or was renamed. */

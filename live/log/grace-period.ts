@@ -22,3 +22,7 @@ export const ENDLESS_GRACE: GracePeriod = {
 export function gracePeriodMs({ leastMs, mostMs, share }: GracePeriod, ranMs: number): number {
   return Math.min(mostMs, Math.max(leastMs, ranMs * share));
 }
+
+export function isEndless(gracePeriod: GracePeriod | undefined): boolean {
+  return gracePeriod?.leastMs === ENDLESS_GRACE.leastMs;
+}

@@ -390,6 +390,7 @@ export class KernelLog {
       devices: start?.devices ?? [],
       count: start?.count ?? 0,
       ...(start?.startedAt === undefined ? {} : { startedAt: start.startedAt }),
+      ...(start?.patience && { patience: start.patience }),
     }));
   }
 

@@ -1,4 +1,5 @@
 import type { AbortEntry, CellTimings, KernelMeta, SubmitEntry } from './entries.ts';
+import type { GracePeriod } from './grace-period.ts';
 
 /** A log entry summarized for the gateway, without state and request bodies. */
 export type AppliedEntry =
@@ -46,6 +47,8 @@ export interface OpenCell {
   count: number;
   /** When the cell was started, in ms since the epoch on the gateway's clock. */
   startedAt?: number;
+  /** As in the cell's START entry. Absent before version 0.7.0. */
+  patience?: GracePeriod;
   /** A cell before this one has failed, so it must not start. Absent before version 0.4.0. */
   isStopped?: boolean;
 }

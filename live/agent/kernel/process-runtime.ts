@@ -294,7 +294,7 @@ export class ProcessRuntime implements KernelRuntime {
         fail,
       };
     });
-    this.#guard?.cellBegins();
+    this.#guard?.cellBegins(cell.maxStallMs);
     this.wantsVerification = false;
     if (!isReturn(cell.request)) this.#lastHeader = header;
     if (this.#helper) this.#mark.set(this.#exchange!.folders.spool, record);

@@ -172,6 +172,8 @@ export interface StallWatchdog {
 
 /** One attempt to run a cell, as passed to `KernelRuntime.run`. */
 export interface CellRun {
+  /** The longest stall of the agent before the cell is paused, if that is below `orphanMs`. */
+  maxStallMs?: number | undefined;
   cell: number;
   attempt: number;
   count: number;

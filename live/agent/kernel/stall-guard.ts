@@ -1,3 +1,4 @@
+import { Periodic } from '../../async/periodic.ts';
 import type { StartedProcess } from './place.ts';
 import type { RuntimeOptions, Watched } from './runtime.ts';
 
@@ -10,11 +11,15 @@ export class StallGuard implements Watched {
   readonly #options: RuntimeOptions;
   readonly #mustStayPaused: () => boolean;
   #isArmed = false;
+  #pauseMs: number;
+  /** Renews the watchdog's order for a cell that must pause sooner than after `orphanMs`. */
+  #renewal: Periodic | undefined;
   #resumption: NodeJS.Timeout | undefined;
 
   constructor(process: StartedProcess, options: RuntimeOptions, mustStayPaused: () => boolean) {
     this.#process = process;
     this.#options = options;
+    this.#pauseMs = options.orphanMs;
     this.#mustStayPaused = mustStayPaused;
   }
 
@@ -22,14 +27,22 @@ export class StallGuard implements Watched {
     return this.#process.address;
   }
 
-  cellBegins(): void {
-    if (!this.#isArmed) this.heartbeat(true);
+  cellBegins(maxStallMs = Number.POSITIVE_INFINITY): void {
+    const { orphanMs } = this.#options;
+    const pauseMs = Math.min(orphanMs, maxStallMs);
+    if (this.#isArmed && pauseMs === this.#pauseMs) return;
+    this.#pauseMs = pauseMs;
+    this.#renewal?.stop();
+    if (pauseMs < orphanMs)
+      this.#renewal = new Periodic(pauseMs / 3, () => this.heartbeat(true)).unref();
+    this.heartbeat(true);
   }
 
   /** Call several times per `orphanMs`. */
   heartbeat(hasCell: boolean): void {
-    const { watchdog, orphanMs } = this.#options;
-    if (hasCell || this.#isArmed) watchdog?.pauseAfter(this, hasCell ? orphanMs : 0);
+    const { watchdog } = this.#options;
+    if (!hasCell) this.#renewal?.stop();
+    if (hasCell || this.#isArmed) watchdog?.pauseAfter(this, hasCell ? this.#pauseMs : 0);
     this.#isArmed = hasCell;
   }
 
@@ -43,6 +56,7 @@ export class StallGuard implements Watched {
   }
 
   stop(): void {
+    this.#renewal?.stop();
     clearTimeout(this.#resumption);
     this.#options.watchdog?.forget(this);
   }

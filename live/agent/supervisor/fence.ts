@@ -26,6 +26,12 @@ export class Fence {
     this.#limits = limits;
   }
 
+  /** The silence after which the cell pauses; undefined if that grows with its running time. */
+  get fixedPauseMs(): number | undefined {
+    const { gracePeriod, marginMs } = this.#limits;
+    return gracePeriod.share === 0 ? gracePeriod.leastMs - marginMs : undefined;
+  }
+
   get paused(): boolean {
     return this.#isPaused;
   }

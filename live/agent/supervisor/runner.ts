@@ -301,6 +301,7 @@ export class Supervisor {
         attempt,
         count,
         request: cell.submit,
+        maxStallMs: cell.fence.fixedPauseMs,
         ...gpus,
         ...(isOnDemand(cell) && { cards: { ...gpus.cards, onDemand: true } }),
         ...(isReturn(cell.submit) && { cards: { ...gpus.cards, isUnseen: true } }),

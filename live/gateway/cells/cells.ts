@@ -43,7 +43,9 @@ import type { WaitNotices } from './wait-notices.ts';
 
 /** The components through which `Cells` schedules, logs and answers cells. */
 export interface CellsOptions
-  extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'notifyLifecycle'> {
+  extends Uses<
+    'loop' | 'table' | 'links' | 'log' | 'limits' | 'isUp' | 'isOutOfReach' | 'notifyLifecycle'
+  > {
   hosts: Hosts;
   provisioning: Provisioning;
   proposals: Proposals;
@@ -177,6 +179,8 @@ export class Cells {
     const cell = kernel.cells.get(start.cell);
     const host = hosts.get(kernel.members.get(start.executor)?.host ?? '');
     const waits = cell !== undefined && !couldContinueElsewhere(hosts, kernel, cell, host);
+    const patience = waits ? ENDLESS_GRACE : gracePeriodOf(limits);
+    if (cell !== undefined) cell.patience = patience;
     const claim =
       cell && claimForHost(loop.core.state, executionOf(loop, cell), this.#options.table);
     return {
@@ -184,7 +188,7 @@ export class Cells {
       ...(claim && { claim }),
       ...(loop.core.state.sharesGpus && start.devices.length > 0 && { isAssigned: true }),
       startedAt: Date.now(),
-      patience: waits ? ENDLESS_GRACE : gracePeriodOf(limits),
+      patience,
     };
   }
 
@@ -501,10 +505,11 @@ export class Cells {
     this.step(kernel, cell, { kind: 'yielded', attempt, need, refusal });
   }
 
-  /** Whether the kernel's first cell waits to start, or is suspended. */
+  /** Whether the kernel's first cell waits to start, is suspended, or is out of reach. */
   standsStill(kernel: LiveKernel): boolean {
     const { running } = kernel;
-    return running ? isSuspended(this.#options.loop, running) : kernel.waiting().length > 0;
+    if (running === undefined) return kernel.waiting().length > 0;
+    return isSuspended(this.#options.loop, running) || this.#options.isOutOfReach(kernel);
   }
 
   /** Interrupts the running cell, or else the first waiting cell, or else widgets' callbacks. */

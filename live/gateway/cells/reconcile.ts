@@ -191,7 +191,7 @@ export class Reconciler {
   }
 
   #started(kernel: LiveKernel, cell: Cell, open: OpenCell, { epoch }: KernelReport): void {
-    const { attempt, executor, count, devices } = open;
+    const { attempt, executor, count, devices, patience } = open;
     const isAway = !kernel.members.has(executor) && kernel.life.minority === undefined;
     const { cells, loop } = this.#options;
     const at = startedAtOf(loop, open);
@@ -203,6 +203,7 @@ export class Reconciler {
       count,
       devices,
       at,
+      patience,
       isAway,
     });
   }

@@ -64,6 +64,7 @@ export type CellEvent =
       count?: number | undefined;
       devices?: readonly number[] | undefined;
       at?: number;
+      patience?: Cell['patience'];
       isAway: boolean;
     }
   /** The log has refused the START. `running`: the cell that is running, if that is the reason. */
@@ -196,7 +197,7 @@ export function step(line: Line, cell: Cell, event: CellEvent, now: number): Cel
       if (cell.ending !== undefined && event.hasLog) return [];
       return [cancel(line, cell), ...end(line, cell, event, event.hasLog, now)];
     case 'interrupted':
-      return interrupted(line, cell);
+      return interrupted(line, cell, now);
     case 'submitted':
       return submitted(line, cell, event);
     case 'started':
@@ -314,12 +315,13 @@ function hostLost(line: Line, cell: Cell, event: Of<'host-lost'>, now: number): 
   return [{ kind: 'leave-host' }, ...giveUp(line, cell, why, now)];
 }
 
-function interrupted(line: Line, cell: Cell): CellEffect[] {
+function interrupted(line: Line, cell: Cell, now: number): CellEffect[] {
   cell.stopsQueue = line.waiting().some((other) => other !== cell);
   if (cell.state === 'running') {
     // The cell's host may be away, and then gets the interrupt when it returns.
     cell.interrupt = cell.ticket === 0;
     cell.wasInterrupted = true;
+    cell.interruptedAt = now;
     return [{ kind: 'interrupt' }];
   }
   if (!isUnstarted(cell)) return [];
@@ -341,6 +343,7 @@ function submitted(line: Line, cell: Cell, { isRepeated }: Of<'submitted'>): Cel
 function started(line: Line, cell: Cell, event: Of<'started'>, now: number): CellEffect[] {
   const { attempt, epoch, executor, at = now, isAway } = event;
   const isKnown = cell.state === 'running' && cell.attempt === attempt;
+  cell.patience = event.patience ?? cell.patience;
   if (isKnown || cell.state === 'deciding') return [];
   // An earlier gateway may have given the cell its execution count.
   cell.count = event.count ?? cell.count;

@@ -61,6 +61,8 @@ export class WaitNotices {
   readonly #delivery: Delivery;
   readonly #afterMs: number;
   readonly #allowance: Allowance;
+  /** says for how long the running cell waits for a silent host; '' if it does not */
+  readonly #outageNotice: (kernel: LiveKernel) => string;
   readonly #secretsNote: (kernel: LiveKernel) => string;
   readonly #kernels = new Set<LiveKernel>();
   /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
@@ -76,9 +78,11 @@ export class WaitNotices {
     delivery: Delivery,
     afterMs: number,
     allowance: Allowance,
+    outageNotice: (kernel: LiveKernel) => string,
     secretsNote = (_: LiveKernel): string => '',
   ) {
     this.#secretsNote = secretsNote;
+    this.#outageNotice = outageNotice;
     this.#allowance = allowance;
     this.#core = core;
     this.#hosts = hosts;
@@ -129,14 +133,16 @@ export class WaitNotices {
     this.#send(kernel, cell, text, 'waiting');
   }
 
-  #isCutOff({ life, members }: LiveKernel, { executor }: Cell): boolean {
+  #isCutOff(kernel: LiveKernel, { executor }: Cell): boolean {
+    const { life, members } = kernel;
+    if (this.#outageNotice(kernel) !== '') return true;
     const isSilent = !this.#hosts.isHeard(members.get(executor)?.host ?? '');
     return life.awaited !== undefined || (life.absent !== undefined && isSilent);
   }
 
   #sayCutOff(kernel: LiveKernel, cell: Cell): void {
     const text =
-      `NotebookOS: this ${workOf(kernel.meta)} may still be running, but is out of reach.\n${awayNotice(kernel, this.#hosts)}`.trim();
+      `NotebookOS: this ${workOf(kernel.meta)} may still be running, but is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#outageNotice(kernel)}`.trim();
     if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
     this.#send(kernel, cell, text, 'cut-off');
   }
@@ -174,6 +180,8 @@ export class WaitNotices {
   /** Shows how long a cell that has started had to wait, and any pending notice of its kernel. */
   started(kernel: LiveKernel, cell: Cell): void {
     const { notices } = kernel;
+    // A cell that an earlier gateway has started may lose its host too.
+    this.watch(kernel);
     if (isCounted(cell.submit)) {
       notices.add({ kind: 'secrets', text: this.#secretsNote(kernel) });
       // The notice for a reopened notebook already says what state the kernel has, so skip the

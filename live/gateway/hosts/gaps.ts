@@ -70,12 +70,6 @@ export class Gaps {
     ];
   }
 
-  /** For how long two hosts have lacked a link in either direction; -1 if they have both. */
-  #gapMs(a: string, b: string): number {
-    const ends = [this.#gaps.get(a)?.get(b), this.#gaps.get(b)?.get(a)];
-    return Math.max(...ends.map((since) => (since === undefined ? -1 : performance.now() - since)));
-  }
-
   /** Takes out the host with the most gaps until none is left. Of equals, the later host goes. */
   #apart(): Set<string> {
     const all = this.#parts.hosts.all().map(({ id }) => id);
@@ -104,21 +98,36 @@ export class Gaps {
     const linked = heard.filter(({ host }) => !apart.has(host));
     if (linked.length * 2 <= voters.length) return;
     for (const member of heard)
-      if (apart.has(member.host) && this.#isDue(kernel, member, voters)) giveUp(kernel, member);
+      if (apart.has(member.host) && this.#isDue(kernel, member)) giveUp(kernel, member);
   }
 
-  #isDue(kernel: LiveKernel, member: Member, voters: readonly Member[]): boolean {
-    const { host } = member;
-    const runs = kernel.running?.state === 'running' && kernel.running.executor === member.member;
+  /** Whether the replica's host hears no majority of the kernel, and so pauses a running cell. */
+  isolates(kernel: LiveKernel, member: Member): boolean {
+    return this.#gaps.has(member.host) && this.#cutOffMs(kernel, member) >= SETTLED_MS;
+  }
+
+  #isDue(kernel: LiveKernel, member: Member): boolean {
+    const ms = this.#cutOffMs(kernel, member);
+    return ms >= SETTLED_MS && ms >= waitMsFor(this.#parts, kernel, member, ms);
+  }
+
+  /** For how long gaps have made a replica useless; negative if they have not. */
+  #cutOffMs({ running, members, executor }: LiveKernel, { host, member }: Member): number {
+    const runs = running?.state === 'running' && running.executor === member;
     // Only a host that does not hear the others pauses its cell. That they do not hear it is no
     // proof that the cell stands still.
     const msOf = (peer: string): number =>
       runs
-        ? performance.now() - (this.#gaps.get(host)?.get(peer) ?? Infinity)
-        : this.#gapMs(host, peer);
+        ? this.#unheardMs(host, peer)
+        : Math.max(this.#unheardMs(host, peer), this.#unheardMs(peer, host));
+    const voters = [...members.values()].filter(({ joined }) => joined);
     const gapsMs = voters.map((each) => msOf(each.host)).sort((a, b) => b - a);
-    // The last cell's process may have values that no other has, so it stays while it has a majority.
-    const ms = gapsMs[member.member === kernel.executor ? Math.floor((voters.length - 1) / 2) : 0]!;
-    return ms >= SETTLED_MS && ms >= waitMsFor(this.#parts, kernel, member, ms);
+    // The last cell's process may have values that no other has, so it stays if it has a majority.
+    return gapsMs[member === executor ? Math.floor((voters.length - 1) / 2) : 0] ?? -1;
+  }
+
+  #unheardMs(host: string, peer: string): number {
+    const since = this.#gaps.get(host)?.get(peer);
+    return since === undefined ? -1 : performance.now() - since;
   }
 }

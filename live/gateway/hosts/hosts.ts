@@ -58,6 +58,11 @@ export interface LiveHost {
   number: number;
   linked: boolean;
   lastHeartbeatAt: number;
+  /**
+   * The host has closed its link right after a heartbeat, so its agent has ended. A link that a
+   * network outage breaks times out seconds after the last heartbeat.
+   */
+  hasHungUp?: boolean;
   /** the host missed heartbeats and has not reported since, so it gets no new work */
   isSuspect: boolean;
   /** when the host was last declared lost, in ms on the monotonic clock */
@@ -272,6 +277,7 @@ export class Hosts {
     host.isRevoked = false;
     host.isRemoved = false;
     host.isLost = false;
+    host.hasHungUp = false;
     host.linked = true;
     host.lastHeartbeatAt = this.#options.monotone();
     if (host.number === -1) host.note = { kind: 'waiting' };
@@ -349,7 +355,9 @@ export class Hosts {
   /** The host's connection has closed. Only the heartbeat timeout declares it lost. */
   gone(id: string): void {
     const host = this.#hosts.get(id);
-    if (host !== undefined) host.linked = false;
+    if (host === undefined) return;
+    host.hasHungUp = this.#isHeard(host);
+    host.linked = false;
   }
 
   /**

@@ -1,8 +1,10 @@
+import { counted } from '../../../core/text.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { gracePeriodMs } from '../../log/grace-period.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
+import { graceMsOf, sitsOutOutage } from '../kernels/lifecycle/away.ts';
 import { hasRetries } from '../kernels/request.ts';
 import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
@@ -21,8 +23,28 @@ export function waitMsFor(
   const runsHere = running?.state === 'running' && running.executor === member.member;
   // A per-cell kernel's run ends with its container, so the site's only host keeps that.
   if (runsHere && kernel.isPerCell && hosts.isOneServer) return Number.POSITIVE_INFINITY;
-  const ranMs = runsHere ? loop.now() - silentMs - running.startedAt : 0;
-  return gracePeriodMs(gracePeriodOf(limits), ranMs);
+  if (!runsHere) return gracePeriodMs(gracePeriodOf(limits), 0);
+  const silentSince = loop.now() - silentMs;
+  const pausedMs = graceMsOf(running, limits, silentSince - running.startedAt);
+  const isDead = hosts.get(member.host)?.hasHungUp || member.isExpiring;
+  // An interrupt that was sent with the last heartbeat has not arrived either.
+  const waits = !isDead && sitsOutOutage(kernel, silentSince - limits.beatMs);
+  return waits ? Math.max(pausedMs, limits.outageWaitMs) : pausedMs;
+}
+
+/** Tells the user what becomes of a running cell whose host is out of reach; '' if it does not wait. */
+export function outageNotice(
+  { limits, hosts }: Uses<'limits'> & { hosts: Hosts },
+  kernel: LiveKernel,
+): string {
+  const host = kernel.members.get(kernel.running?.executor ?? 0)?.host;
+  if (host === undefined || limits.outageWaitMs === 0 || hosts.get(host)?.hasHungUp) return '';
+  if (!sitsOutOutage(kernel, Number.POSITIVE_INFINITY) || kernel.running?.ending) return '';
+  const minutes = counted(Math.ceil(limits.outageWaitMs / 60_000), 'minute');
+  return (
+    `${host} does not answer. It goes on if that host is back within ${minutes}. ` +
+    'Interrupt it to give it up, and to continue on another host.'
+  );
 }
 
 /**

@@ -62,7 +62,9 @@ export function factsOf(controlPlane: ControlPlane, record: JobRecord): KernelFa
     return { is: 'removed' };
   if (kernel === undefined) {
     const ranMs = Math.max(0, loop.epochMs - (record.startedAt ?? loop.epochMs));
-    const graceMs = limits.majorityMs + gracePeriodMs(gracePeriodOf(limits), ranMs);
+    const graceMs =
+      limits.majorityMs +
+      Math.max(limits.outageWaitMs, gracePeriodMs(gracePeriodOf(limits), ranMs));
     return { is: 'unknown', graceMs, away: absenceOf(controlPlane, record.host, true) };
   }
   const lost = [...kernel.members.values()].find((member) => {

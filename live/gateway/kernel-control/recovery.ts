@@ -324,7 +324,15 @@ export class Recovery {
     }
     const { epoch } = kernel.line;
     const at = startedAtOf(loop, open);
-    cells.step(kernel, cell, { kind: 'started', attempt, epoch, executor, at, isAway: false });
+    cells.step(kernel, cell, {
+      kind: 'started',
+      attempt,
+      epoch,
+      executor,
+      at,
+      patience: open.patience,
+      isAway: false,
+    });
     lifecycle.step(kernel, { kind: 'run-adopted', cell, submittedAt: submittedAtOf(loop, cell) });
   }
 }

@@ -1,5 +1,6 @@
 import { type ResourceVector, ZERO } from '../../../core/state/resources.ts';
 import type { AbortReason, SubmitEntry } from '../../log/entries.ts';
+import type { GracePeriod } from '../../log/grace-period.ts';
 import type { AppliedEntry } from '../../wire/messages.ts';
 import type { ClientLink } from './service.ts';
 
@@ -85,6 +86,10 @@ export interface Cell {
   stopsQueue: boolean;
   /** an interrupt was sent to the executor, which may have given the cell back just before */
   wasInterrupted?: true;
+  /** when the running cell was last interrupted, on the scheduler's clock */
+  interruptedAt?: number;
+  /** the grace period in the cell's START, shortly before whose end an isolated host pauses it */
+  patience?: GracePeriod | undefined;
   decision: DecidedEntry | undefined;
   /** Raft log index of the cell's END or ABORT entry; 0 if unknown */
   decidedAt: number;

@@ -213,7 +213,7 @@ export class Life {
    * A running cell whose replica the scheduler does not have, and until when (monotonic ms) its
    * host is awaited. No replica is added meanwhile, because replacing that one would end the cell.
    */
-  absent: { readonly cell: number; until: number } | undefined;
+  absent: { readonly cell: number; until: number; outageUntil?: number } | undefined;
   /** The replica with the kernel's only up-to-date copy, while the kernel waits for its host. */
   awaited: Member | undefined;
   /** This gateway knows only the kernel's host, which has not reported its cells and variables. */

@@ -143,6 +143,7 @@ live('a host without a link is fenced; the kernel goes on among the others', asy
   await client.printed('line 2', 20_000);
   machineOf(host).linkDown();
   try {
+    await machines.system.interruptOnceSilent(id, host);
     assert.is((await running.done)['status'], 'error');
     const { text } = await client.run('kept += 1\nprint(kept)');
     assert.is(text, '2\n');

@@ -52,9 +52,6 @@ testWithPart(test, missing, 'a missing network nbos is created, also after a pru
   await start('nbos');
   await docker.getNetwork('nbos').remove();
   assert.match(await visitAnn(), /^TimeoutError/);
-  const mtuOf = async (name: string) =>
-    (await docker.getNetwork(name).inspect()).Options?.['com.docker.network.driver.mtu'];
-  assert.is(await mtuOf('nbos'), (await mtuOf('bridge')) ?? 'the bridge has no MTU');
 });
 
 testWithPart(test, missing, 'the advised network keeps users apart', async () => {

@@ -273,6 +273,17 @@ live('a relayed cell prompts and ends without a gateway: every message arrives o
   }
 });
 
+live('a cell outlasts a partition of its host', async () => {
+  const { client, id } = await system.notebook();
+  await client.run('kept = 1');
+  await allReady(id);
+  const { host } = await executorOf(id);
+  const running = await talking(client, 100);
+  await system.fault({ fault: 'disconnect-host', host, forMs: 5000 });
+  assert.is((await running.done)['status'], 'ok');
+  assert.is((await executorOf(id)).host, host);
+});
+
 live('a minority partition: the executor is fenced, the cell is answered once', async () => {
   const { client, id } = await system.notebook();
   await client.run('kept = 1');
@@ -282,6 +293,7 @@ live('a minority partition: the executor is fenced, the cell is answered once', 
   const running = witness.cell((code) => client.execute(code, { limitMs: 60_000 }), LONG);
   await client.printed('line 2', 20_000);
   await system.fault({ fault: 'disconnect-host', host, forMs: 8000 });
+  await system.interruptOnceSilent(id, host);
   const reply = await running.done;
   assert.is(reply['status'], 'error');
   assert.is((await client.run('print(kept)')).text, '1\n');

@@ -149,6 +149,14 @@ export class System {
     return this.json('/nbos/faults', { method: 'POST', body: JSON.stringify(request) });
   }
 
+  /** Gives up a kernel's cell, which otherwise waits for its silent host. */
+  async interruptOnceSilent(kernel: string, host: string): Promise<void> {
+    await this.until(`${host} is silent`, async () =>
+      (await this.status()).hosts.some(({ id, isSuspect }) => id === host && isSuspect),
+    );
+    await this.fetch(`/api/kernels/${kernel}/interrupt`, { method: 'POST' });
+  }
+
   /** A new kernel with a client on it. `gpus` 0 by default, so that tests do not queue. */
   async notebook(env: Record<string, string> = { KERNEL_GPUS: '0' }) {
     const { id } = await this.json<{ id: string }>('/api/kernels', {

@@ -43,6 +43,8 @@ export interface Kit {
 
 export interface KitOptions {
   hosts?: number;
+  /** interval of the agents' heartbeats */
+  heartbeatMs?: number;
   /** only for a test about the defaults of an older release */
   defaults?: DefaultsRelease;
   config?: PartialConfig;
@@ -62,7 +64,7 @@ export interface KitOptions {
 
 /** A gateway's inside with agents in memory. */
 export function startKit(options: KitOptions = {}): Kit {
-  const agents = new FakeAgents(options.hosts ?? 4);
+  const agents = new FakeAgents(options.hosts ?? 4, options.heartbeatMs);
   const controlPlane = controlPlaneOver(agents, options);
   agents.connect(controlPlane, options.connected);
   return { agents, controlPlane };
@@ -90,13 +92,14 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
     { gpusPerHost: 2, hosts: agents.hosts.length, scaleIntervalMs: 1_000 },
     config,
   ];
+  const outage = defaults.limits['outageWaitMs'] ? { outageWaitMs: 1_000 } : {};
   const controlPlane = new ControlPlane({
     policy,
     config: liveConfig(resolveConfig(...layers), agents.hosts.length, provisioner !== undefined),
     provisioner,
     links: agents.links,
     log: options.log ?? LOG,
-    limits: { ...GATEWAY_LIMITS, ...defaults.limits, ...FAST, ...withOneTimer(limits) },
+    limits: { ...GATEWAY_LIMITS, ...defaults.limits, ...FAST, ...outage, ...withOneTimer(limits) },
     hosts: options.known ?? agents.hosts,
     specs: () => Promise.resolve(SPECS),
     ownSpecs: async () => [{ ...SPECS.specs['python3']!, name: 'mine', isOwn: true }],

@@ -7,6 +7,7 @@ import type { Agents } from '../../../live/gateway/links.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../live/log/entries.ts';
+import { GRACE_PERIOD, gracePeriodMs } from '../../../live/log/grace-period.ts';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
 import { keepLevelOf } from '../../../live/log/pins.ts';
 import type { SavedTable } from '../../../live/stores/kernel-store.ts';
@@ -37,6 +38,8 @@ import {
 import { FakeGroups } from './fake-groups.ts';
 import { groupFrom, type Restoring } from './fake-restore.ts';
 import { answerTo, runCell } from './fake-run.ts';
+
+const FENCE_MARGIN_MS = 500;
 
 /**
  * Agents in memory: one true log for each kernel, hosts that can be cut off, and kernels that know
@@ -98,6 +101,10 @@ export class FakeAgents {
   startFailure = '';
   /** by kernel, how many restores have claimed it in the store */
   readonly #claims = new Map<string, number>();
+  /** cells that have begun while a host that is cut off still ran another of the same kernel */
+  readonly overlaps: string[] = [];
+  /** by kernel, the cell that a host went on running when it was cut off */
+  readonly #cutRuns = new Map<string, { host: string; pausesAt: number }>();
   readonly #cut = new Set<string>();
   readonly #gone = new Set<string>();
   readonly #timer: NodeJS.Timeout;
@@ -218,6 +225,7 @@ export class FakeAgents {
 
   /** The host and all that runs on it is lost. */
   kill(host: string): void {
+    this.#forgetCutRuns(host);
     this.#gone.add(host);
     for (const group of this.#logs.every()) {
       const executor = group.members.get(group.log.executor);
@@ -248,8 +256,30 @@ export class FakeAgents {
 
   /** The gateway does not hear the host; what runs there goes on. */
   cut(host: string, isCut: boolean): void {
+    if (isCut && !this.#cut.has(host)) this.#noteCutRuns(host);
     if (isCut) this.#cut.add(host);
     else this.#cut.delete(host);
+    if (!isCut) this.#forgetCutRuns(host);
+  }
+
+  /** The host pauses each cell when a real agent's fence would. */
+  #noteCutRuns(host: string): void {
+    for (const [kernel, { run, members }] of this.groups) {
+      if (run === undefined || members.get(run.start.executor)?.host !== host) continue;
+      const { patience = GRACE_PERIOD, startedAt = 0 } = run.start;
+      const graceMs = gracePeriodMs(patience, Date.now() - startedAt);
+      this.#cutRuns.set(kernel, { host, pausesAt: Date.now() + graceMs - FENCE_MARGIN_MS });
+    }
+  }
+
+  #forgetCutRuns(host: string): void {
+    for (const [kernel, run] of this.#cutRuns) if (run.host === host) this.#cutRuns.delete(kernel);
+  }
+
+  /** The host's agent dies on a machine that lives on, and so closes its link. */
+  crash(host: string): void {
+    this.kill(host);
+    this.#say(() => this.controlPlane?.gone(host));
   }
 
   losePooled(pooled: string): void {
@@ -486,6 +516,7 @@ export class FakeAgents {
 
   async #restore(host: string, request: Restoring): Promise<RestoreAnswer> {
     const { kernel } = request.meta;
+    if (request.empty) this.#cutRuns.delete(kernel);
     const former = this.groups.get(kernel);
     const taken = former?.taken;
     const claim = (this.#claims.get(kernel) ?? 0) + 1;
@@ -583,6 +614,8 @@ export class FakeAgents {
       if (at !== undefined) this.controlPlane?.notice(at.host, told, []);
     });
     if (!applied.changed) return;
+    // A user's restart does not wait for a silent host, and leaves nothing of the old kernel.
+    if (['end', 'yield', 'reset'].includes(entry.type)) this.#cutRuns.delete(kernel);
     if (entry.type === 'start') this.#run(kernel, group, entry);
     if (entry.type === 'reset') this.#reset(kernel, group);
     if (entry.type === 'abort' && group.run?.start.cell === entry.cell) group.run = undefined;
@@ -649,6 +682,8 @@ export class FakeAgents {
       this.output(kernel, start, message, group);
     };
     this.begun.add(msgId);
+    const { host: away, pausesAt = 0 } = this.#cutRuns.get(kernel) ?? {};
+    if (Date.now() < pausesAt) this.overlaps.push(`${msgId} began while ${away} ran a cell`);
     const executor = group.members.get(start.executor);
     if (executor) this.#realGpus?.use(executor.host, kernel, start.devices);
     const key = `${kernel} ${start.cell}`;

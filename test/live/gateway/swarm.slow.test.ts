@@ -103,7 +103,7 @@ for (const extra of ['jobs', 'full disks'] as const)
   test(`it holds on a new site with ${extra}`, () =>
     liveAll(seedsWith(Math.ceil(SEEDS / 4), NEW_SITE_REGRESSIONS), 'new', extra));
 
-for (const extra of ['closed ports', 'a removed host'] as const)
+for (const extra of ['outages', 'closed ports', 'a removed host'] as const)
   test(`it holds on a new site with ${extra}`, () =>
     liveAll(seedsWith(Math.ceil(SEEDS / 10), []), 'new', extra));
 
@@ -138,6 +138,15 @@ withFixedSeeds('kernels grow, and machines are rented and given back, in those l
     for (const extra of ['joining hosts', 'a failing cloud'] as const)
       history += await live(seed, 'new', extra);
   for (const event of ['a kernel grows', 'cloud: up', 'cloud: down', 'down fails'])
+    assert.ok(history.includes(event), event);
+});
+
+withFixedSeeds('trainings are cut off, ports close and hosts leave, in those lives', async () => {
+  let history = '';
+  for (let seed = 1; seed <= 3; seed++)
+    for (const extra of ['outages', 'closed ports', 'a removed host'] as const)
+      history += await live(seed, 'new', extra);
+  for (const event of ['an outage of', 'closed: h', 'is removed'])
     assert.ok(history.includes(event), event);
 });
 

@@ -52,7 +52,7 @@ testWithPart(test, missing, 'hosts join with their keys and run cells', async ()
 testWithPart(
   test,
   missing,
-  'a host whose link goes down loses its cell, the kernel goes on, and the host comes back',
+  'a host whose link goes down loses its cell at an interrupt, the kernel goes on, and the host comes back',
   async () => {
     const { id, client } = await kernelOnThree();
     await client.run('kept = [1, 2, 3]');
@@ -61,6 +61,7 @@ testWithPart(
     await client.printed('begun\n');
     at.linkDown();
     try {
+      await machines.system.interruptOnceSilent(id, replica.host);
       const aborted = await running.done;
       assert.is(aborted['status'], 'error');
       const { text } = await client.run('kept.append(4)\nprint(kept)');

@@ -3,15 +3,14 @@ import {
   hasRoomToReserve,
   isInService,
 } from '../../../../core/state/room-to-adopt.ts';
-import { gracePeriodMs } from '../../../log/grace-period.ts';
 import type { KernelReport } from '../../../wire/messages.ts';
-import { gracePeriodOf } from '../../limits.ts';
 import { currentNeed, deviceBits } from '../cell.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { fairShareFieldsOf, jobSharingOf, wantsWholeGpus } from '../request.ts';
 import { missing, resetApplied, returned } from './agents.ts';
 import { annotated, takeLoggedMeta } from './annotation.ts';
+import { graceMsOf } from './away.ts';
 import { dismissSurplus } from './changes.ts';
 import { type Context, notifyCore } from './context.ts';
 import type { Of } from './events.ts';
@@ -114,10 +113,9 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
     // The scheduler's clock is 0 at this gateway's start, so `-cell.startedAt` is how long the cell
     // had run by then.
     const isAwaited = executor !== undefined && !isPerCell;
-    const ms = isAwaited
-      ? gracePeriodMs(gracePeriodOf(view.limits), -cell.startedAt) - context.coreMs
-      : 0;
-    kernel.life.absent = { cell: cell.cell, until: context.now + ms };
+    const ms = isAwaited ? graceMsOf(cell, view.limits, -cell.startedAt) - context.coreMs : 0;
+    const outageUntil = isAwaited ? context.now - context.coreMs + view.limits.outageWaitMs : 0;
+    kernel.life.absent = { cell: cell.cell, until: context.now + ms, outageUntil };
     if (ms > 0) effects.push({ kind: 'wait', ms, outcome: { kind: 'tick' } });
     return;
   }

@@ -1,7 +1,10 @@
 import { hasRoomToReserve, isInService } from '../../../../core/state/room-to-adopt.ts';
 import { isBeingMoved } from '../../../../core/state/session.ts';
 import { JOB_SESSION } from '../../../api/job-types.ts';
+import { gracePeriodMs, isEndless } from '../../../log/grace-period.ts';
 import { lagOf } from '../../../log/pins.ts';
+import { type GatewayLimits, gracePeriodOf } from '../../limits.ts';
+import type { Cell } from '../cell.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
 import { ask, type Context, notifyCore } from './context.ts';
@@ -14,6 +17,27 @@ import { hasLivingLog } from './status.ts';
  */
 
 const ASK_STORE_AGAIN_MS = 30_000;
+
+/**
+ * The silence after which a cell that had run for `ranMs` may be given up, because its host has
+ * paused it. That host goes by the cell's START, which an earlier gateway may have written.
+ */
+export function graceMsOf({ patience }: Cell, limits: GatewayLimits, ranMs: number): number {
+  const ownMs = gracePeriodMs(gracePeriodOf(limits), ranMs);
+  // A cell that is never paused is never given up either; see `isIrreplaceable`.
+  if (patience === undefined || isEndless(patience)) return ownMs;
+  return Math.max(ownMs, gracePeriodMs(patience, ranMs));
+}
+
+/**
+ * Whether the running cell waits beyond its grace period, for `outageWaitMs`. It does not once its
+ * user has asked for its end, by an interrupt after `since` or otherwise.
+ */
+export function sitsOutOutage({ running, life, isRetained }: LiveKernel, since: number): boolean {
+  if (running === undefined || isEndless(running.patience)) return false;
+  const isInterrupted = (running.interruptedAt ?? Number.NEGATIVE_INFINITY) >= since;
+  return !isInterrupted && !isRetained && life.restart === undefined;
+}
 
 /** Whether the store is known to have everything that the kernel's only replica has. */
 export function isStoreCurrent(kernel: LiveKernel, { position }: Member): boolean {
@@ -43,6 +67,8 @@ export function isIrreplaceable(kernel: LiveKernel, replica: Member): boolean {
     ({ state, mayHaveBegun, ending }) =>
       (state === 'running' || mayHaveBegun) && ending?.reason !== 'host-lost',
   );
+  // A cell that began when the site had one host is never paused, so no other may start beside it.
+  if (mayRun && isEndless(kernel.running?.patience)) return true;
   return (mayRun || hasWantedState(kernel)) && !isStoreCurrent(kernel, replica);
 }
 
@@ -115,6 +141,8 @@ export function awaitExecutor({ kernel, view, now, effects }: Context): void {
     if (!isPerCell && others.length * 2 <= voters)
       life.absent.until = Math.max(life.absent.until, now + view.limits.patienceLeastMs);
     if (now < life.absent.until) return;
+    const isAwaited = !view.isRetired(executor.host) && sitsOutOutage(kernel, 0);
+    if (isAwaited && now < (life.absent.outageUntil ?? 0)) return;
   }
   effects.push({ kind: 'executor-lost', member: cell.executor });
   life.absent = undefined;

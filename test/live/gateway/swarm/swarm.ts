@@ -78,6 +78,7 @@ const NEW_SITE: (typeof KINDS)[number] = {
 };
 /** Kernels of a new site hibernate for memory, and after `keepAwakeDays`. */
 const NEW_IDLE_LIMITS = { keepAwakeDays: 3 * SECOND.days, forgetAfterDays: 4 * SECOND.days };
+const OUTAGE_WAIT_MS = 20_000;
 const RAM_MB = 32_000;
 
 /** Numbers from 0 to below `n`, the same for the same seed. */
@@ -97,6 +98,7 @@ export type Extra =
   | 'full disks'
   | 'joining hosts'
   | 'a failing cloud'
+  | 'outages'
   | 'closed ports'
   | 'a removed host';
 /** A new site with real GPUs, or one of the KINDS with the defaults of 0.3.0. */
@@ -159,6 +161,7 @@ export class Swarm {
     const limits = {
       ...LIMITS,
       ...(this.#cloud && CLOUD_LIMITS),
+      ...(extra === 'outages' && { outageWaitMs: OUTAGE_WAIT_MS }),
       ...(draw(3) > 0 ? { new: NEW_IDLE_LIMITS, old: IDLE_LIMITS }[site] : {}),
       gpusPerUser: draw(4) === 0 ? 2 : 0,
       keepDeletedDays: draw(4) === 0 ? 3 * SECOND.days : 7,
@@ -202,6 +205,9 @@ export class Swarm {
     if (extra === 'full disks')
       for (const max of [1, 8]) this.#actions.push(['fill a disk', () => this.#fillDisk(max)]);
     if (extra === 'closed ports') this.#actions.push(['close a port', () => this.#closePort()]);
+    if (extra === 'outages')
+      for (const isInterrupted of [false, true])
+        this.#actions.push(['cut a training off', () => this.#cutTrainingOff(isInterrupted)]);
     if (this.#shrinks) this.#actions.push(['remove a host', () => this.#removeHost()]);
     if (this.#grows) this.#actions.push(...this.#growthActions());
     this.history.push(
@@ -592,6 +598,42 @@ export class Swarm {
     }
   }
 
+  /** A cell outlasts a short outage of its host, unless its user gives it up meanwhile. */
+  async #cutTrainingOff(isInterrupted: boolean): Promise<void> {
+    const { agents } = this;
+    const { table, hosts, kernels } = this.#controlPlane;
+    const hostOf = ({ members, running }: LiveKernel): string =>
+      members.get(running?.executor ?? 0)?.host ?? '';
+    const trains = (kernel: LiveKernel): boolean =>
+      kernel.running?.state === 'running' &&
+      kernel.running.ticket > 0 &&
+      kernel.running.interruptedAt === undefined &&
+      kernel.running.submit.content.includes('hang') &&
+      !kernel.restarting &&
+      !kernel.isRetained &&
+      hosts.isHeard(hostOf(kernel));
+    // What earlier actions have ordered must not end the cell.
+    await pause(1_500);
+    const kernel = [...table].find(trains);
+    if (kernel === undefined || this.#down.size > 0) return;
+    const cell = kernel.running!;
+    const host = hostOf(kernel);
+    this.history.push(`  an outage of ${host} begins`);
+    agents.cut(host, true);
+    this.#down.add(host);
+    await pause(this.#draw(isInterrupted ? 1_500 : OUTAGE_WAIT_MS - 2_000));
+    if (isInterrupted) {
+      await kernels.interrupt(kernel.id);
+      this.#newest(kernel.meta.path)!.run('print 1');
+      await pause(3_000);
+      if (kernel.meta.replicas > 1) assert.is(cell.state, 'answered', 'the cell is given up');
+      return;
+    }
+    this.#heal();
+    await pause(1_500);
+    assert.is(cell.state, 'running', 'the cell goes on after the outage');
+  }
+
   /** Sometimes waits until the gateway has set the host apart. */
   async #closePort(): Promise<void> {
     const { closedPorts, hosts } = this.agents;
@@ -727,6 +769,7 @@ export class Swarm {
       'reboot',
       'fill a disk',
       'close a port',
+      'cut a training off',
       'remove a host',
     ].some((name) => this.#happened.has(name));
   }
@@ -745,6 +788,7 @@ export class Swarm {
   /** What must hold after every step. */
   #check(): void {
     assert.equal(this.#refusals, []);
+    assert.equal(this.agents.overlaps, []);
     assert.equal(this.#cloud?.wrongCalls ?? [], []);
     for (const call of this.#cloud?.calls.splice(0) ?? []) this.history.push(`  cloud: ${call}`);
     const { hosts } = this.#controlPlane.loop.core.state;
