@@ -173,9 +173,9 @@ function addInspecting(program: Program): void {
     {
       change: {
         type: 'string',
-        choices: ['drain', 'enable', 'remove', 'revoke'],
+        choices: ['drain', 'enable', 'remove', 'revoke', 'resume'],
         describe:
-          'drain: take it out of service; enable: undo that; remove: drain it and take it out for good; revoke: withdraw its key at once',
+          'drain: take it out of service; enable: undo that; remove: drain it and take it out for good; revoke: withdraw its key at once; resume, without a host: rent machines again after repeated failures',
       },
       host: { type: 'string', describe: 'id of the host' },
     },

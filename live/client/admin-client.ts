@@ -139,6 +139,10 @@ export class AdminClient {
     await this.send('/nbos/faults', { method: 'POST', body });
   }
 
+  async resumeRenting(): Promise<void> {
+    await this.json('/nbos/resume-renting', { method: 'POST' });
+  }
+
   compareHosts(): Promise<HostStatus[]> {
     return this.json('/nbos/compare-hosts', { method: 'POST' });
   }

@@ -563,6 +563,10 @@ export class Admin {
     return { running: running() };
   }
 
+  resumeRenting(): void {
+    this.#options.controlPlane.provisioning.resumeRenting();
+  }
+
   /** Compares the hosts now, instead of at the next interval. */
   async compareHosts(): Promise<HostStatus[]> {
     const { controlPlane } = this.#options;

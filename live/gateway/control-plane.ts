@@ -243,7 +243,11 @@ export class ControlPlane {
       delivery,
       limits.waitNoticeMs,
       allowance,
-      (kernel) => (base.isOutOfReach(kernel) ? outageNotice({ limits, hosts }, kernel) : ''),
+      {
+        outage: (kernel) =>
+          base.isOutOfReach(kernel) ? outageNotice({ limits, hosts }, kernel) : '',
+        renting: () => provisioning.stoppedNotice,
+      },
       options.secretsNote,
     );
     this.#refusals = new Refusals(delivery);

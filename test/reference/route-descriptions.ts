@@ -165,6 +165,7 @@ const SYSTEM: Descriptions = {
     summary: "Compare the hosts' accounts and packages now",
     returns: 'HostStatus[]',
   },
+  'POST /nbos/resume-renting': { summary: 'Rent machines again after repeated failures' },
   'POST /nbos/drain': { summary: 'Refuse new kernels and wait for running cells' },
   'GET /nbos/journal': { summary: 'The whole journal, as NDJSON' },
   'GET /nbos/stream': {

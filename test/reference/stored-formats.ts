@@ -48,7 +48,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/kernel-hosts.json`',
       'the host of each kernel with one replica',
     ],
-    'live/gateway/hosts/rental-list.ts': ['`gateway/rented-hosts.json`', 'rented machines'],
+    'live/gateway/hosts/rental-list.ts': [
+      '`gateway/rented-hosts.json`',
+      'rented machines, and whether renting has stopped',
+    ],
     'live/gateway/hosts/drains.ts': ['`gateway/drained-hosts.json`', 'hosts out of service'],
     'live/gateway/kernel-control/archived.ts': [
       '`gateway/stored-kernels.json`',

@@ -15,6 +15,8 @@ import { majorityObstacle, refuseKnownLoss, untilSafeToStop } from './drain-wait
 import { connect } from './inspect-actions.ts';
 import { hostsText } from './status-text.ts';
 
+type Change = 'drain' | 'enable' | 'remove' | 'revoke' | 'resume';
+
 const REMOVAL_WAIT_MS = 3_600_000;
 /** How long idle kernels get to leave a host that is being removed, and then to drop its vote. */
 const SETTLE_MS = 120_000;
@@ -23,11 +25,12 @@ const POLL_MS = 500;
 /** `nbos hosts`: lists the hosts, or drains, enables, removes or revokes one. */
 export async function showHosts(given: Arguments): Promise<void> {
   const client = connect();
-  const change = textOf(given, 'change') as 'drain' | 'enable' | 'remove' | 'revoke' | undefined;
+  const change = textOf(given, 'change') as Change | undefined;
   const waitMs = numberOf(given, 'wait');
   if (waitMs !== undefined && change !== 'drain' && change !== 'remove')
     throw new NbosError('usage', '--wait needs a drain', 'Write: nbos hosts drain HOST --wait 1h');
-  if (change === undefined) {
+  if (change === 'resume') await client.resumeRenting();
+  if (change === undefined || change === 'resume') {
     const { hosts } = await client.status();
     return printResult(given, hostsText(hosts), hosts);
   }

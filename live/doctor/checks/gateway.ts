@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { unwritable } from '../../../traces/files/output.ts';
-import type { HostSight } from '../../api/admin-types.ts';
+import type { HostSight, HostStatus } from '../../api/admin-types.ts';
 import { AdminClient } from '../../client/admin-client.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
 import { isFolderHere } from '../subject.ts';
@@ -29,7 +29,8 @@ export const GATEWAY: Check = {
         drained.length > 0
           ? 'Enable one: nbos hosts enable ID.'
           : 'Start agents: nbos agent --join … on each.';
-      return [problem(`${found}: no host is up`, todo)];
+      // The check of differences is skipped after this problem.
+      return [problem(`${found}: no host is up`, todo), ...differencesTold(all)];
     }
     const others = spare.map(
       (host) => `; ${host.id} is ${idle.includes(host) ? 'idle' : 'drained'}`,
@@ -51,7 +52,8 @@ export const SAME_HOSTS: Check = {
   applies: ({ gateway }) => gateway !== undefined,
   async run({ gateway }) {
     const client = new AdminClient(gateway!);
-    if ((await client.status()).hosts.filter(({ up }) => up).length < 2) return [];
+    const known = (await client.status()).hosts;
+    if (known.filter(({ up }) => up).length < 2) return differencesTold(known);
     // A gateway before 0.7.0 lacks the route, and only administrators may use it.
     const hosts = await client.compareHosts().catch((error: Error) => error);
     if (hosts instanceof Error)
@@ -61,14 +63,18 @@ export const SAME_HOSTS: Check = {
           'Run this as an administrator, with a gateway of version 0.7.0 or later.',
         ),
       ];
-    const told = hosts
-      .flatMap(({ differences = [] }) => differences)
-      .map(({ what, advice, stopsWork }) =>
-        (stopsWork ? problem : warning)(what.slice(0, -1), advice),
-      );
+    const told = differencesTold(hosts);
     return told.length > 0 ? told : [ok('no host reports a difference')];
   },
 };
+
+function differencesTold(hosts: readonly HostStatus[]): Told[] {
+  return hosts
+    .flatMap(({ differences = [] }) => differences)
+    .map(({ what, advice, stopsWork }) =>
+      (stopsWork ? problem : warning)(what.replace(/\.$/, ''), advice),
+    );
+}
 
 /** Checks that all hosts see a file that this machine writes into the workspace. */
 export const SAME_WORKSPACE: Check = {

@@ -120,6 +120,15 @@ export function adminRoutes(parts: AdminParts): Route[] {
     },
     {
       method: 'POST',
+      path: '/nbos/resume-renting',
+      admin: true,
+      handle: (context) => {
+        admin.resumeRenting();
+        return context.json({});
+      },
+    },
+    {
+      method: 'POST',
       path: '/nbos/drain',
       admin: true,
       handle: async (context) => context.json(await admin.drain()),

@@ -43,6 +43,14 @@ interface Wait {
   readonly hint?: string | undefined;
 }
 
+/** Notices about hosts. Each is '' while it does not apply. */
+interface HostNotices {
+  /** says for how long the running cell waits for its silent host */
+  outage(kernel: LiveKernel): string;
+  /** says that no further machine is rented */
+  renting(): string;
+}
+
 function backText(kernel: LiveKernel): string {
   return `NotebookOS: this ${workOf(kernel.meta)}'s host was out of reach for a while.`;
 }
@@ -61,8 +69,7 @@ export class WaitNotices {
   readonly #delivery: Delivery;
   readonly #afterMs: number;
   readonly #allowance: Allowance;
-  /** says for how long the running cell waits for a silent host; '' if it does not */
-  readonly #outageNotice: (kernel: LiveKernel) => string;
+  readonly #hostNotices: HostNotices;
   readonly #secretsNote: (kernel: LiveKernel) => string;
   readonly #kernels = new Set<LiveKernel>();
   /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
@@ -78,11 +85,11 @@ export class WaitNotices {
     delivery: Delivery,
     afterMs: number,
     allowance: Allowance,
-    outageNotice: (kernel: LiveKernel) => string,
+    hostNotices: HostNotices,
     secretsNote = (_: LiveKernel): string => '',
   ) {
     this.#secretsNote = secretsNote;
-    this.#outageNotice = outageNotice;
+    this.#hostNotices = hostNotices;
     this.#allowance = allowance;
     this.#core = core;
     this.#hosts = hosts;
@@ -135,14 +142,14 @@ export class WaitNotices {
 
   #isCutOff(kernel: LiveKernel, { executor }: Cell): boolean {
     const { life, members } = kernel;
-    if (this.#outageNotice(kernel) !== '') return true;
+    if (this.#hostNotices.outage(kernel) !== '') return true;
     const isSilent = !this.#hosts.isHeard(members.get(executor)?.host ?? '');
     return life.awaited !== undefined || (life.absent !== undefined && isSilent);
   }
 
   #sayCutOff(kernel: LiveKernel, cell: Cell): void {
     const text =
-      `NotebookOS: this ${workOf(kernel.meta)} may still be running, but is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#outageNotice(kernel)}`.trim();
+      `NotebookOS: this ${workOf(kernel.meta)} may still be running, but is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
     if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
     this.#send(kernel, cell, text, 'cut-off');
   }
@@ -243,6 +250,7 @@ export class WaitNotices {
     if (pacing !== '') return [pacing];
     return [
       memoryWait(state, this.#hosts, execution),
+      this.#hostNotices.renting(),
       ...unfitNotices(this.#hosts.all()),
       outlookOf(state, execution),
     ].filter(Boolean);
@@ -271,6 +279,8 @@ export class WaitNotices {
     if (kernel.life.refusal !== '' && kernel.front() === undefined)
       return because(kernel.life.refusal);
     if (kernel.startFailure !== '') return because(kernel.startFailure);
+    const renting = state.up.length === 0 ? this.#hostNotices.renting() : '';
+    if (renting !== '') return because('no host is up.', renting);
     if (scalesToZero(state) && state.up.length === 0)
       return because(
         'a host has been requested.',

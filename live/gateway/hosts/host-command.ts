@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { accessSync, constants } from 'node:fs';
+import { userInfo } from 'node:os';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import type { Logger } from 'pino';
@@ -88,7 +89,7 @@ export class HostCommand implements Cloud {
     const what = `${path} ${word} ${host}`;
     // Give the program its own process group, so that it can be killed with its children.
     const child = spawn(path, [word, host], {
-      env: { ...allowed(outer), ...own },
+      env: { ...allowed(outer), ...ownAccount(outer), ...own },
       stdio: ['ignore', 'pipe', 'pipe'],
       detached: true,
     });
@@ -114,6 +115,18 @@ export class HostCommand implements Cloud {
 function allowed(outer: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const isAllowed = (name: string) => INHERITED.includes(name) || name.startsWith(OWN_PREFIX);
   return Object.fromEntries(Object.entries(outer).filter(([name]) => isAllowed(name)));
+}
+
+/** A gateway that has left root still has root's variables, and may not read that home. */
+function ownAccount({ HOME }: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  if (HOME !== '/root' || process.geteuid?.() === 0) return {};
+  try {
+    const { homedir, username } = userInfo();
+    return { HOME: homedir, USER: username, LOGNAME: username };
+  } catch {
+    // A container may run under a uid that has no account.
+    return {};
+  }
 }
 
 /**

@@ -135,13 +135,13 @@ export class Provisioning {
   /** The number of further hosts that a new kernel can expect for its standby replicas. */
   get spareHosts(): number {
     if (this.#provisioner === undefined || !this.rentsForStandbys) return 0;
+    const canRent = this.startsHosts && !this.rentals?.stoppedText;
     const { hosts } = this.#options;
     const unused = hosts
       .all()
       .filter((host) => host.number === -1 && hosts.isHeard(host.id) && this.accepts(host));
     return (
-      unused.length +
-      (this.startsHosts ? this.#silent().filter((id) => !hosts.get(id)?.isLost).length : 0)
+      unused.length + (canRent ? this.#silent().filter((id) => !hosts.get(id)?.isLost).length : 0)
     );
   }
 
@@ -306,6 +306,17 @@ export class Provisioning {
       if (spare && !hosts.all().some((host) => host.number !== -1 && suits(host)))
         hosts.offer(spare);
     });
+  }
+
+  /** Tells users that no machine is coming; '' if one may be. */
+  get stoppedNotice(): string {
+    const text = this.rentals?.stoppedText;
+    return text ? `${text} Ask an administrator: nbos hosts says more.` : '';
+  }
+
+  resumeRenting(): void {
+    this.rentals?.resume();
+    this.#failures = 0;
   }
 
   /** Offers the scheduler a host that an operator has enabled. */

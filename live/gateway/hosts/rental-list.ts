@@ -20,7 +20,12 @@ const RENTAL = z.object({
   /** ids of the kernels with a replica on the machine; a new gateway has no other record of them */
   kernels: z.array(z.string()).optional(),
 });
-const RENTALS = z.object({ v: z.literal(1), machines: z.array(RENTAL) });
+const RENTALS = z.object({
+  v: z.literal(1),
+  machines: z.array(RENTAL),
+  /** how many machines in a row were started and could not be used; absent before 0.7.0 */
+  useless: z.object({ count: z.number(), host: z.string(), failure: z.string() }).optional(),
+});
 
 export type Rental = z.infer<typeof RENTAL>;
 export type RentalsFile = StateFile<z.infer<typeof RENTALS>>;

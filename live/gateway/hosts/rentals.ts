@@ -2,6 +2,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import type { Logger } from 'pino';
 import { backoffMs } from '../../../core/backoff.ts';
 import { NbosError } from '../../../core/errors.ts';
+import type { HostDifference } from '../../api/admin-types.ts';
 import { Periodic } from '../../async/periodic.ts';
 import type { GatewayLimits } from '../limits.ts';
 import type { KnownHosts, Provisioner } from './provisioner.ts';
@@ -40,6 +41,8 @@ interface Machine {
 }
 
 const REVIEW_MS = 1_000;
+/** After so many machines in a row were paid for and could not be used, renting stops. */
+const MAX_USELESS_MACHINES = 3;
 /** The longest wait for a machine that an earlier gateway has asked for. */
 const MAX_ORPHAN_WAIT_MS = 900_000;
 
@@ -52,11 +55,13 @@ export class Rentals implements Provisioner {
   readonly #machines = new Map<string, Machine>();
   readonly #closing = new AbortController();
   readonly #timer: Periodic;
+  #useless: { count: number; host: string; failure: string } | undefined;
 
   constructor(options: RentalsOptions) {
     this.#options = options;
     const { file, inherited = [] } = options;
-    const stored = file.read()?.machines;
+    const { machines: stored, useless } = file.read() ?? {};
+    this.#useless = useless;
     for (const rental of stored ?? []) this.#add(rental);
     if (stored === undefined && inherited.length > 0) {
       for (const host of inherited) this.#add({ host, state: 'released', since: Date.now() });
@@ -76,6 +81,30 @@ export class Rentals implements Provisioner {
     this.#machines.set(rental.host, machine);
     this.#options.hosts.expect(rental.host);
     return machine;
+  }
+
+  /** Says for users that renting has stopped; '' if it has not. */
+  get stoppedText(): string {
+    const { count = 0 } = this.#useless ?? {};
+    if (count < MAX_USELESS_MACHINES) return '';
+    return `Renting has stopped, because ${count} machines in a row were started and could not be used.`;
+  }
+
+  /** Tells administrators why renting has stopped, if this host's machine was the last to fail. */
+  differenceOf(host: string): HostDifference[] {
+    if (this.stoppedText === '' || this.#useless!.host !== host) return [];
+    return [
+      {
+        what: `${this.stoppedText} The last failure: ${this.#useless!.failure}.`,
+        advice: "Correct the machines' image, mounts or firewall, and run nbos hosts resume.",
+        stopsWork: true,
+      },
+    ];
+  }
+
+  resume(): void {
+    this.#useless = undefined;
+    this.#store();
   }
 
   /** The record of a host's latest rental; undefined if the host was never rented. */
@@ -148,6 +177,7 @@ export class Rentals implements Provisioner {
   }
 
   async enable(signal: AbortSignal, type: string): Promise<{ host: string }> {
+    if (this.stoppedText !== '') throw new NbosError('provision-failed', this.stoppedText);
     const [host] = this.available();
     if (host === undefined)
       throw new NbosError(
@@ -199,18 +229,23 @@ export class Rentals implements Provisioner {
     const { cloud, hosts } = this.#options;
     hosts.expect(host);
     await cloud.up(host, order, signal);
-    if (!(await hosts.until(() => hosts.isHeard(host), signal)))
-      throw new NbosError(
-        'provision-failed',
-        `up ${host} succeeded, but no agent of ${host} has joined in time`,
-        'The machine must run nbos agent --host HOST, with NBOS_INVITATION or keys of this site.',
-      );
-    const mismatch = hosts.mismatchOf(host, order.type);
-    if (mismatch !== '') throw new NbosError('provision-failed', mismatch);
+    const hasJoined = await hosts.until(() => hosts.isHeard(host), signal);
+    const failure = hasJoined
+      ? hosts.mismatchOf(host, order.type)
+      : `up ${host} succeeded, but no agent of ${host} has joined in time`;
+    if (failure === '') return;
+    // A failing `up` is not counted: a cloud that has no capacity now charges nothing.
+    this.#useless = { count: (this.#useless?.count ?? 0) + 1, host, failure };
+    if (this.stoppedText !== '' && !this.#closing.signal.aborted)
+      this.#options.log.error(`${this.stoppedText} To go on, run nbos hosts resume`);
+    const hint =
+      'The machine must run nbos agent --host HOST, with NBOS_INVITATION or keys of this site.';
+    throw new NbosError('provision-failed', failure, hasJoined ? undefined : hint);
   }
 
   #noteRunning(machine: Machine): void {
     machine.usedAt = performance.now();
+    this.#useless = undefined;
     const since = machine.rental.state === 'released' ? Date.now() : machine.rental.since;
     this.#update(machine, { state: 'running', since, failure: undefined, invitation: undefined });
   }
@@ -291,7 +326,7 @@ export class Rentals implements Provisioner {
 
   #store(): void {
     const machines = Array.from(this.#machines.values(), ({ rental }) => rental);
-    this.#options.file.write({ v: 1, machines });
+    this.#options.file.write({ v: 1, machines, ...(this.#useless && { useless: this.#useless }) });
   }
 }
 

@@ -24,7 +24,11 @@ export function hostStatus(
   const rental = controlPlane.provisioning.rentals?.get(id);
   const { parking, whyNoRoom } = (state !== 'down' && host.gpuReport) || {};
   const differences = showsErrors
-    ? [...controlPlane.gaps.differenceOf(host), ...controlPlane.differences.of(host)]
+    ? [
+        ...controlPlane.gaps.differenceOf(host),
+        ...controlPlane.differences.of(host),
+        ...(controlPlane.provisioning.rentals?.differenceOf(id) ?? []),
+      ]
     : [];
   return {
     id,

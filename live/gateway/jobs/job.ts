@@ -85,6 +85,8 @@ export class Job {
   #notice = '';
   /** how many outputs of the job's current attempt are in its log */
   #outputs: number;
+  /** the job's log says that renting has stopped */
+  #knowsOfRenting = false;
   /** the store's number for the latest change of the record */
   #change = 0;
 
@@ -195,6 +197,7 @@ export class Job {
       const lost = this.#parts.variables.open(this.record) ? [] : this.record.envNames!;
       return { cause: 'held', detail: lost.join(', ') };
     }
+    if (this.#rentingNotice !== '') return { cause: 'host', detail: this.#rentingNotice };
     if (machine.wait !== undefined && machine.wait.cause !== 'scheduler') return machine.wait;
     if (state === 'running') return undefined;
     if (this.#isOnlyInBackup)
@@ -207,6 +210,13 @@ export class Job {
     return { cause: 'scheduler', detail: this.#notice || (isLate ? 'waiting to start.' : '') };
   }
 
+  /** Says so if the job waits for a host, and none will be rented. */
+  get #rentingNotice(): string {
+    const { cause } = this.machine.wait ?? {};
+    const lacksHost = cause === 'host' || cause === 'room';
+    return lacksHost ? this.#parts.controlPlane.provisioning.stoppedNotice : '';
+  }
+
   step(event: JobEvent): void {
     const { controlPlane, changed } = this.#parts;
     // A gateway that is shutting down leaves its jobs to the next gateway.
@@ -216,6 +226,10 @@ export class Job {
     for (const effect of step(this.machine, event, given)) this.#perform(effect);
     if (this.machine.wait?.cause === 'host-silent' && wait?.cause !== 'host-silent')
       this.note(waitText(this.machine.wait));
+    const renting = this.#rentingNotice;
+    if (renting !== '' && !this.#knowsOfRenting)
+      this.note(waitText({ cause: 'host', detail: renting }));
+    if (this.machine.wait !== undefined) this.#knowsOfRenting = renting !== '';
     if (this.machine.phase !== phase) changed();
     this.waiters.changed();
   }

@@ -12,7 +12,7 @@ const WAITS: Record<WaitCause, (detail: string) => string> = {
   'earlier-jobs': () => 'waiting behind your earlier jobs.',
   quota: (detail) => `waiting for your quota: ${detail}`,
   room: (detail) => `waiting for a host with ${detail} free.`,
-  host: () => 'waiting for a host that is up and has room.',
+  host: (detail) => `waiting for a host that is up and has room. ${detail}`.trim(),
   scheduler: (detail) => detail,
   'start-failed': (detail) => `waiting to try again, because it could not start: ${detail}`,
   'not-stored': (what) =>

@@ -1,10 +1,11 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { HostCommand } from '../../../live/gateway/hosts/host-command.ts';
+import { testWithPart } from '../../skip.ts';
 import { until } from './control-plane-kit.ts';
 
 let folder: string;
@@ -27,6 +28,7 @@ function command(path: string, more: { log?: string[]; runMs?: number } = {}): H
   const log = pino({ level: 'info' }, { write: (line: string) => void more.log?.push(line) });
   const outer = {
     PATH: process.env['PATH'],
+    HOME: '/root',
     NBOS_TOKEN: 'secret',
     AWS_SECRET_ACCESS_KEY: 'secret',
     NBOS_PROVISION_ZONE: 'a',
@@ -118,5 +120,21 @@ test('what is no program is refused at once', () => {
       error.code === 'file-not-found' && error.message.includes(path),
   );
 });
+
+testWithPart(
+  test,
+  process.getuid?.() === 0 ? '' : 'this needs root',
+  "after the gateway has left root, the program gets its account's home",
+  async () => {
+    chmodSync(folder, 0o777);
+    const own = command(program('echo "$HOME $USER" >said'));
+    process.seteuid!('nobody');
+    const ran = own.down('h1', AbortSignal.timeout(60_000));
+    const { homedir } = userInfo();
+    process.seteuid!(0);
+    await ran;
+    assert.is(said(), `${homedir} nobody\n`);
+  },
+);
 
 test.run();

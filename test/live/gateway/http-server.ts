@@ -247,6 +247,8 @@ export class FakeAdmin implements AdminService {
     return this.revokeHost(id);
   }
 
+  resumeRenting(): void {}
+
   async compareHosts() {
     return [];
   }

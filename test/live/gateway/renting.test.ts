@@ -1,6 +1,9 @@
 import * as assert from 'uvu/assert';
+import { hostsText } from '../../../cli/live/inspect/status-text.ts';
 import type { PartialConfig } from '../../../core/config/options.ts';
 import { hostStatus } from '../../../live/gateway/hosts/status.ts';
+import { JOB_REQUEST } from '../../../live/gateway/jobs/record.ts';
+import { scratchFolder } from '../../traces/scratch.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -11,10 +14,12 @@ import {
   pause,
   stopKit,
   storedList,
+  USER,
   until,
 } from './control-plane-kit.ts';
 import { FakeAgents } from './fake-agents.ts';
 import { CLOUD_LIMITS, FakeCloud } from './fake-cloud.ts';
+import { JobsDisk, jobsOver } from './jobs-kit.ts';
 
 const test = virtualSuite();
 const CONFIG = { bufferHosts: 0, scaleIntervalMs: 200, scaleInHoldMs: 1_000 };
@@ -279,6 +284,43 @@ test('a cell rents the type that it asks for, and a machine with other GPUs is g
   await until(() => kit.agents.begun.size === 1, 'the cell runs');
   assert.is(cloud.rented.get(kit.controlPlane.table.get(id)!.front()!.host)?.type, 'vm-H100');
   assert.is(cloud.rented.size, 1);
+});
+
+test('renting stops after three machines that never join, says so, and can be resumed', async () => {
+  start([]);
+  cloud.fault = 'no agent starts';
+  const jobs = jobsOver(kit.controlPlane, scratchFolder(), new JobsDisk());
+  const ups = (): number => cloud.calls.filter((call) => call.startsWith('up')).length;
+  try {
+    const job = await jobs.submit(
+      JOB_REQUEST.parse({ command: ['exit', '0', '1'], gpus: 1 }),
+      USER,
+    );
+    await pause(20 * CLOUD_LIMITS.provisionMs);
+    assert.is(ups(), 3);
+    assert.is(cloud.rented.size, 0);
+    assert.match(job.status().reason, 'Renting has stopped');
+  } finally {
+    await jobs.close();
+  }
+  const report = (): string =>
+    hostsText(kit.controlPlane.hosts.all().map((host) => hostStatus(kit.controlPlane, host)));
+  assert.match(report(), /Renting has stopped.* no agent of h\d has joined.*\n.*nbos hosts resume/);
+
+  restart([]);
+  cloud.fault = undefined;
+  const ran = run('print 1');
+  await pause(2 * CLOUD_LIMITS.provisionMs);
+  assert.is(ups(), 3, 'a restart does not resume');
+  kit.controlPlane.provisioning.resumeRenting();
+  await ran;
+  assert.not.match(report(), 'Renting has stopped');
+});
+
+test('a cloud that refuses machines is asked again and again', async () => {
+  start([], { minHosts: 1 });
+  cloud.fault = 'up is refused';
+  await until(() => cloud.calls.filter((call) => call.startsWith('up')).length > 4, 'five tries');
 });
 
 test.run();

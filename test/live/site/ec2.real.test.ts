@@ -7,6 +7,11 @@ import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingMoto, startMoto } from '../stores/servers.ts';
 
 const SCRIPT = join(PROJECT_ROOT, 'live/cloud/ec2.sh');
+const MOUNTS = '#!/bin/bash\nmount files.example.org:/ /home\n';
+/** Splits user data as cloud-init does. */
+const READ_PARTS = `import base64, email, json, sys
+parts = email.message_from_bytes(base64.b64decode(sys.argv[1])).get_payload()
+print(json.dumps([part.get_payload(decode=True).decode() for part in parts]))`;
 const missingAws =
   spawnSync('sh', ['-c', 'command -v aws']).status === 0
     ? ''
@@ -40,17 +45,17 @@ testWithPart(
       run('aws', [endpoint, '--cli-read-timeout=0', '--output=text', 'ec2', ...words.split(' ')]);
     try {
       await ec2(
-        'create-launch-template --launch-template-name gpu --launch-template-data ImageId=ami-12c6146b',
+        `create-launch-template --launch-template-name gpu --launch-template-data ${JSON.stringify({ ImageId: 'ami-12c6146b', UserData: btoa(MOUNTS) })}`,
       );
       const id = await run(SCRIPT, ['up', 'h2']);
       assert.is(await run(SCRIPT, ['up', 'h2']), `h2 exists already: ${id}`);
       const data = await ec2(
         `describe-instance-attribute --instance-id ${id} --attribute userData --query UserData.Value`,
       );
-      assert.match(
-        Buffer.from(data, 'base64').toString(),
-        'NBOS_INVITATION=once nbos install --join h2',
-      );
+      assert.equal(JSON.parse(await run('python3', ['-c', READ_PARTS, data])), [
+        MOUNTS,
+        '#!/bin/bash\nNBOS_INVITATION=once nbos install --join h2',
+      ]);
       assert.is(await run(SCRIPT, ['down', 'h2'], { NBOS_PROVISION_SITE: 'other' }), '');
       assert.is(await run(SCRIPT, ['down', 'h3']), '');
       assert.is(await run(SCRIPT, ['down', 'h2']), id);

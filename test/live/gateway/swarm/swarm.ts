@@ -821,6 +821,9 @@ export class Swarm {
     if (this.#drained !== '') this.#drain();
     this.#sweep?.mend();
     if (this.#cloud) this.#cloud.fault = undefined;
+    // A machine that is still awaited may be the one whose failure stops renting.
+    if (this.#cloud) await pause(CLOUD_LIMITS.provisionMs);
+    this.#controlPlane.provisioning.resumeRenting();
     const hasRestarted = this.#gateways > 1;
     // With the only host that had accepted a request, its gateway may have gone too.
     if (this.#isSingle && hasRestarted) for (const each of this.#inState('open')) each.sendAgain();
