@@ -1,4 +1,4 @@
-// time-limit: 1500 s
+// time-limit: 2400 s
 
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -7,6 +7,7 @@ import { testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { missingEngines } from '../container/engines.ts';
 import { eventually } from '../wire/eventually.ts';
+import { Department } from './department.ts';
 import { missingServer, type Person, Server, SHARE_FILES } from './server.ts';
 
 const WAIT_MS = 200_000;
@@ -40,7 +41,7 @@ async function checkWorkplace(first: Server, ann: Person): Promise<void> {
   );
 }
 
-async function grow(first: Server, others: Record<string, Server>): Promise<void> {
+async function grow(first: Server, others: Record<'gpu2' | 'gpu3', Server>): Promise<void> {
   await first.connect(...Object.values(others));
   for (const each of [first, ...Object.values(others)]) await each.run(SHARE_FILES);
   const installed = await first.run(
@@ -85,12 +86,34 @@ async function grow(first: Server, others: Record<string, Server>): Promise<void
     await server.run('ip link set lab up');
     await first.until(`nbos hosts | grep "${id} *up"`);
   }
+  await liveASemester(new Department(first, others, ann));
+}
+
+async function liveASemester(department: Department): Promise<void> {
+  const { first, gpu3 } = department;
+  const [cy] = (await first.addPeople('cy')) as [Person];
+  assert.match(await first.cell(cy, '# nbos: gpus=3\n!whoami'), /^cy/m);
+  await department.closesAPort();
+  await department.losesItsNetwork();
+  await department.losesPower();
+
+  await first.run('sudo nbos hosts drain gpu3 --wait 5min');
+  await gpu3.run(`systemctl stop nbos; docker system prune --force
+    if docker network inspect nbos; then exit 1; fi; systemctl start nbos`);
+  await first.until('sudo nbos hosts enable gpu3; nbos hosts | grep "gpu3 *up"');
+  await department.annWorks('# nbos: gpus=3');
+  const mtu = `--format '{{index .Options "com.docker.network.driver.mtu"}}'`;
+  assert.match(await gpu3.run(`docker network inspect ${mtu} bridge nbos`), /^(\d+)\n\1\n$/);
+  const limit = await first.cell(cy, '!ulimit -n');
+  assert.ok(Number(/^\d+/m.exec(limit)) > 1_024, limit);
+
+  await department.removesAServer();
 }
 
 testWithPart(
   test,
   missingServer || missingEngines,
-  'a Docker site grows to three unequal servers during a training, and works without either new one',
+  'a Docker site grows to three unequal servers during a training, and lives a semester',
   () => {
     const shape = { hasDocker: true, mounted: scratchFolder() };
     return Server.use({ ...shape, gpus: 1 }, (first) =>
