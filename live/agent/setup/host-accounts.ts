@@ -6,7 +6,7 @@ import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import { localGroupNames, passwdEntry } from '../../grants/directory.ts';
 import type { Account } from '../../grants/grant.ts';
-import type { AccountTrouble } from '../../wire/host-setup.ts';
+import type { AccountTrouble } from '../../grants/host-setup.ts';
 
 const MAX_TROUBLES = 20;
 const CREATE_MS = 30_000;

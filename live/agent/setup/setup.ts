@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import type { Grant, HostEnvironment } from '../../grants/grant.ts';
-import type { HostSetup, PythonSetup } from '../../wire/host-setup.ts';
+import type { HostSetup, PythonSetup } from '../../grants/host-setup.ts';
 import { inheritedEnvironment } from '../kernel/environment/environment.ts';
 import type { HostAccounts } from './host-accounts.ts';
 

@@ -1,6 +1,6 @@
 import type { HostDifference } from '../../api/admin-types.ts';
 import { Periodic } from '../../async/periodic.ts';
-import type { HostSetup, PythonSetup } from '../../wire/host-setup.ts';
+import type { HostSetup, PythonSetup } from '../../grants/host-setup.ts';
 import type { Agents } from '../links.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
 

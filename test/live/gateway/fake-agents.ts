@@ -4,6 +4,7 @@ import { forkedState } from '../../../live/agent/undo/fork.ts';
 import { JOB_SESSION } from '../../../live/api/job-types.ts';
 import type { ControlPlane } from '../../../live/gateway/control-plane.ts';
 import type { Agents } from '../../../live/gateway/links.ts';
+import type { HostSetup } from '../../../live/grants/host-setup.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../live/log/entries.ts';
@@ -12,7 +13,6 @@ import { KernelLog } from '../../../live/log/kernel-log.ts';
 import { keepLevelOf } from '../../../live/log/pins.ts';
 import type { SavedTable } from '../../../live/stores/kernel-store.ts';
 import { framesOf } from '../../../live/wire/codec.ts';
-import type { HostSetup } from '../../../live/wire/host-setup.ts';
 import type {
   AgentHello,
   AgentNotice,

@@ -1,5 +1,4 @@
 import { backoffMs } from '../../../../core/backoff.ts';
-import { isApart } from '../../../../core/hosts/admission.ts';
 import { possibleReplicas } from '../../../../core/kernels/resizing.ts';
 import type { Session } from '../../../../core/state/session.ts';
 import type { State } from '../../../../core/state/state.ts';
@@ -80,9 +79,10 @@ function mustShrink({ kernel, view }: Context, session: Session): boolean {
       possibleReplicas(view.core, session, replicas, view.spareHosts()) < replicas
     );
   const isLacking = session.replicas.some(
-    ({ state, host }) => state === 'missing' || view.core.hosts[host]!.isSuspect,
+    ({ state, host }) =>
+      state === 'missing' || view.core.hosts[host]!.isSuspect || view.core.hosts[host]!.isApart,
   );
-  return isLacking || isApart(view.core, session) || voter.container === -1;
+  return isLacking || voter.container === -1;
 }
 
 /**
