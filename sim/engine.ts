@@ -228,8 +228,9 @@ export class Engine {
     const run = this.cluster.runs[a]!;
     if (run.ticket !== b) return undefined;
     if (kind === KIND.observed) return shared.observed(run, at);
-    if (kind === KIND.exhausted) return shared.exhausted(run, at);
-    for (const report of shared.codeStarted(run, at)) this.dispatchInBatch(report);
+    const events =
+      kind === KIND.exhausted ? shared.exhausted(run, at) : shared.codeStarted(run, at);
+    for (const event of events) this.dispatchInBatch(event);
     return undefined;
   }
 

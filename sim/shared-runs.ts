@@ -57,12 +57,17 @@ export class SharedRuns {
     return memory.asksForRoom && config.askForRoom === 1;
   }
 
+  #givesCache(session: number, keptMb: number, cacheMb: number): void {
+    if (!(this.#asksForRoom && this.#parts.costs.canPark(session)))
+      this.#debts.givesCache(session, keptMb, cacheMb);
+  }
+
   /** Leaves the run's end open until its code starts or resumes, at `rateSince`. */
   awaitCode(run: Run, { steps }: GpuPlan): void {
     for (const { kind, of } of steps) {
       // The scheduler has already assumed the step, and noted the process's earlier size.
       const beforeMb = kind === 'trim' ? this.#parts.state.sessions[of]!.gpuUse!.neededMb! : 0;
-      this.#debts.givesCache(of, beforeMb, beforeMb);
+      this.#givesCache(of, beforeMb, beforeMb);
     }
     run.sharedGpu = this.#parts.state.executions.slots[run.execution]!.sharedDevice;
     run.endAt = Number.POSITIVE_INFINITY;
@@ -160,7 +165,7 @@ export class SharedRuns {
       else if (kind === 'end') work.restarts++;
       else if (kind !== 'trim') continue;
       const { container, cards, keptMb, cacheMb = 0, canPark, canRestart } = of;
-      this.#debts.givesCache(of.session, keptMb, cacheMb);
+      this.#givesCache(of.session, keptMb, cacheMb);
       const owedMb = this.#debts.owedMb(of.session);
       const state = kind === 'park' ? 'parked' : 'resident';
       const kept = { state, cards, keptMb: keptMb - cacheMb, owedMb, canPark, canRestart } as const;
@@ -218,11 +223,16 @@ export class SharedRuns {
     return { kind: 'cards-kept', at, container: run.container, kept };
   }
 
-  exhausted(run: Run, at: number): Event {
-    const { execution, ticket, session } = run;
-    const repeat = { execution, ticket, neededMb: this.#parts.gpus.peakMb(run) };
+  /** The cell has failed. A process that could not be ended while it waited is reported anew. */
+  exhausted(run: Run, at: number): Event[] {
+    const { state, gpus } = this.#parts;
+    const { execution, ticket, session, container } = run;
+    const repeat = { execution, ticket, neededMb: gpus.peakMb(run) };
+    const proc = processIn(state.hosts[state.executions.slots[execution]!.ranOn]!, container);
+    const hasWaited = run.isQueued && proc?.state === 'resident';
+    const reports = hasWaited ? [this.#reportOn(run, at, proc.keptMb)] : [];
     run.ticket = 0;
-    return { kind: 'memory-exhausted', at, session, repeat };
+    return [...reports, { kind: 'memory-exhausted', at, session, repeat }];
   }
 
   vacate({ session, container }: VacateGpu, now: number): void {

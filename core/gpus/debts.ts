@@ -13,6 +13,8 @@ interface Debt {
 /**
  * Remembers the caches that processes have emptied for neighbours, so that they get the
  * room back. Agents and simulated hosts keep these records, and report them as `owedMb`.
+ * They do so only where an allocation cannot wait for its turn, because a debt also delays the
+ * cells that would not have grown.
  */
 export class Debts<Kernel> {
   readonly #debts = new Map<Kernel, Debt>();

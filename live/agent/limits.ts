@@ -77,7 +77,16 @@ export const GPU_LIMITS = {
   saveIdleMs: Number(GPU_OPTIONS.saveIdleMs.default),
 };
 
+/** An option of each kernel that the host's GPU bookkeeping follows too. */
+export const ASK_FOR_ROOM = {
+  askForRoom: [
+    0,
+    '1: a failed cudaMalloc waits until neighbours have given way, and is tried again; the simulator has 1',
+    { max: 1 },
+  ],
+} as const;
+
 /** Limits of an agent, with their defaults. */
-export const AGENT_LIMITS = { ...defaultsOf(HOST), ...GPU_LIMITS };
+export const AGENT_LIMITS = { ...defaultsOf(HOST), ...defaultsOf(ASK_FOR_ROOM), ...GPU_LIMITS };
 export type AgentLimits = typeof AGENT_LIMITS;
 export const AGENT_OPTIONS = optionsOf('host', HOST);

@@ -61,6 +61,15 @@ test('an idle cache is emptied first, and its owner waits for it rather than fai
   assert.equal(site.seen, ['trim 0', 'wait 0', 'end 1']);
 });
 
+test('where allocations can wait, a small cell does not wait for the cache that it gave', async () => {
+  const { site, train, ann, bob } = await server();
+  await ann.run([load(200), batch(6_000)]);
+  const stop = await train(bob, [load(3_000)]);
+  assert.ok(await ann.run([load(10)]));
+  assert.equal(site.seen, ['trim 0']);
+  await stop();
+});
+
 test('the cache of an oversized batch is not owed, and a smaller batch is an ordinary cell', async () => {
   const { site, train, ann, bob } = await server([8_192], false);
   await ann.run([load(200), batch(9_000)]);

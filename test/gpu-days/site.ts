@@ -70,7 +70,7 @@ export class Site {
     this.driver = driver;
     this.machine = new Machine(gpusMb, losses);
     const log = pino({ level: 'silent' });
-    const limits = { parkedMb: PARKED_MB };
+    const limits = { parkedMb: PARKED_MB, askForRoom: 1 };
     const trials = driver === 'cannot-restore' ? failingTrials(gpusMb.length) : undefined;
     this.guard = new DeviceGuard(gpusMb.length, this.machine, log, limits, undefined, trials);
     const server = {

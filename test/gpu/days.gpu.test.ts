@@ -132,7 +132,7 @@ for (const seed of seedsWith(seedCount(2, 2), []))
       const lab = await Lab.up(1, ['timeSliceMs=1h', ...NOTHING_TO_SAVE]);
       try {
         const printed = await liveHere(lab, day, folder);
-        const gaveWay = /parked"|"owedMb"|"rebuilt"/.test(await lab.journal());
+        const gaveWay = /parked"|"rebuilt"/.test(await lab.journal());
         console.log(JSON.stringify({ seed, fits, gaveWay, waited: WAITS.test(printed) }));
         if (fits) assert.not.ok(gaveWay || /out of memory|GPU memory/.test(printed), printed);
       } finally {

@@ -155,8 +155,13 @@ onPretend(test, 'a failed script counts as a failure, and a printed log does not
 try: tiny.load(5000); print('finished')
 except RuntimeError: sys.exit('RESOURCE_EXHAUSTED: Out of memory while trying to allocate')`;
   await ann.printed(`import sys; script = ${JSON.stringify(script)}`);
-  const piped = '!{sys.executable} -c "import tiny; tiny.load(5000)" 2>&1 | cat';
-  assert.match(await ann.printed(piped), 'on a GPU that it shared');
+  // Behind a pipe, a failure counts only if the host has seen the program on the GPU.
+  const program = "import tiny; tiny.load(500); tiny.train_until('seen'); tiny.load(5000)";
+  const piped = lab.start(ann, `!{sys.executable} -c "${program}" 2>&1 | cat`);
+  await lab.until('it is seen', async () => (await lab.memory())!.runningMb > 1_000);
+  await (await lab.notebook()).printed("%%gpus 0\nopen('seen', 'w').close()");
+  await piped.done;
+  assert.match(textOf(piped.outputs), 'on a GPU that it shared');
   const cell = '!{sys.executable} -c "{script}"\n!true';
   assert.match(await ann.printed(cell), 'on a GPU that it shared');
   assert.match(await ann.printed(cell), 'finished');

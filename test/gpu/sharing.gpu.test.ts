@@ -146,7 +146,7 @@ onPretend(test, "an idle notebook gives PyTorch's cache, and gets the room back"
   await lab.until('its cache is known', async () => (await lab.kept(ann))?.cacheMb === 6_000);
   const bob = await lab.notebook();
   await bob.printed('%%gpus 0.5\nmodel = tiny.load(3000)');
-  await lab.until('it is owed', async () => (await lab.kept(ann))?.owedMb === 6_414);
+  await lab.until('it is emptied', async () => (await lab.kept(ann))?.keptMb === 414);
   assert.equal(await statesOf(ann), ['resident']);
   await ann.printed(step);
   await lab.untilState(bob, 'parked');

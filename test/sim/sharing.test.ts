@@ -132,6 +132,13 @@ test('a cell that outgrows the room beside a running one waits, or fails once wi
   assert.is((await run(trace, 12, { growthCells: 3, askForRoom: 0 })).of('oom_errors'), 1);
 });
 
+test('without parking, a process that has waited and failed can be ended for a neighbour', async () => {
+  const lesson = synthesize({ profile: 'class-lesson', sessions: 24, hours: 24, seed: 12_007 });
+  const options = { gpusPerHost: 4, growthCells: 3, stayingShare: 1, parking: false, seed: 12_007 };
+  const { of } = await run(lesson, 5, options);
+  assert.ok(of('oom_errors') > 0);
+});
+
 test('the named policies, and batch jobs, still take whole GPUs', async () => {
   assert.ok((await run(BESIDE_TRAINING, 5, {}, 'fair')).cell('b/1').delayMs > 40_000);
   const { of } = await run(jobs(['a', 0, 50_000, 1], ['b', 0, 50_000, 1]), 1);

@@ -102,8 +102,10 @@ export class DeviceGuard {
       return waitsForCalm;
     };
     const givesCache = (): void => {
-      const { keptMb = 0, cacheMb = 0 } = gpus.processes.get(kernel) ?? {};
-      shared.debts.givesCache(kernel, keptMb, cacheMb);
+      const { keptMb = 0, cacheMb = 0, canPark } = gpus.processes.get(kernel) ?? {};
+      const asksForRoom = this.#limits.askForRoom > 0 && parking.whyNoRoom === undefined;
+      if (!(asksForRoom && canPark && parking.status.state === 'on'))
+        shared.debts.givesCache(kernel, keptMb, cacheMb);
     };
     const vacated = (): void => {
       gpus.vacated(kernel);
@@ -139,7 +141,8 @@ export class DeviceGuard {
       hasSharingNeighbours: () => shared.hasSharingNeighbours(kernel),
       hasProgramLeft: () => this.#meter.hasProgramLeft(kernel),
       hasRoomToReturn: (idleMs) => shared.hasRoomToReturn(kernel, idleMs),
-      hasRoomierGpu: () => this.#meter.hasRoomierGpu(shared.leaseOf(kernel)?.devices[0] ?? -1),
+      hasRoomierGpu: (leastMb = 0) =>
+        this.#meter.hasRoomierGpu(shared.leaseOf(kernel)?.devices[0] ?? -1, leastMb),
       partMb: (gpu, share) => this.#partMb(gpu, share),
       makeRoom: async (allocation) => {
         const ids = [...gpus.leasedTo(kernel), ...gpus.occupiedBy(kernel)];

@@ -58,8 +58,8 @@ export interface KernelDevices {
   /** The largest program outside NotebookOS on the GPU of the kernel's shared lease. */
   outsider(): Outsider | undefined;
   hasProgramLeft(): boolean;
-  /** Whether this host has a GPU with more usable memory than that of the kernel's shared lease. */
-  hasRoomierGpu(): boolean;
+  /** Whether a GPU of this host has more usable memory than `leastMb` and than the leased one. */
+  hasRoomierGpu(leastMb?: number): boolean;
   /** This share of a GPU's memory, without a CUDA context; undefined if its size is unknown. */
   partMb(gpu: number, share: number): number | undefined;
   /** See `makeRoom` in ledger/make-room.ts. */

@@ -1,6 +1,6 @@
 import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
 import { defaultsOf, OR_ZERO } from '../../limits.ts';
-import { GPU_LIMITS } from '../limits.ts';
+import { ASK_FOR_ROOM, GPU_LIMITS } from '../limits.ts';
 
 export const SUPERVISOR = {
   fenceMarginMs: [500, 'how long before its grace period ends an isolated host pauses a cell'],
@@ -21,11 +21,7 @@ export const SUPERVISOR = {
   devicesMs: [2_000, 'how long a cell waits for its GPUs before it yields'],
   gpuGiveWayMs: [300_000, 'how long a cell waits for idle kernels to free its GPUs'],
   gpuParkMs: [30_000, 'timeout of parking or restoring a process, plus 1 s per 300 MB'],
-  askForRoom: [
-    0,
-    '1: a failed cudaMalloc waits until neighbours have given way, and is tried again; the simulator has 1',
-    { max: 1 },
-  ],
+  ...ASK_FOR_ROOM,
   resumeAloneMs: [60_000, 'time without a gateway after which suspended cells take free GPUs back'],
   // Limited because the process itself reports whether a cell had begun, and user code may lie.
   maxYields: [2, 'yields after which a cell counts as started'],

@@ -13,10 +13,10 @@ import type { Cell } from './state.ts';
 
 const TORCH_SIZES = /Tried to allocate ([\d.]+) GiB.*?total capacity of ([\d.]+) GiB/;
 
-/** Whether PyTorch's error is about one allocation that even an empty GPU could not serve. */
-function exceedsGpu(error: string): boolean {
+/** The size of the allocation in PyTorch's error, if it is larger than the whole GPU; otherwise 0. */
+function oversizedMb(error: string): number {
   const [, wanted, total] = TORCH_SIZES.exec(error) ?? [];
-  return Number(wanted) > Number(total);
+  return Number(wanted) > Number(total) ? 1024 * Number(wanted) : 0;
 }
 /** How long a cell's reply waits for the driver's reading. */
 const MAX_READ_MS = 500;
@@ -127,13 +127,14 @@ export class SharedRun {
     } else if (usesCuda && usedMb === 0)
       inBackground(log, 'the memory of the GPUs was not read', devices.read(), { kernel });
     if (this.#isJob || !this.#errors.hasFailed(reply, usesCuda, devices.hasProgramLeft())) return;
-    if (exceedsGpu(String(evalue))) this.#room = 'too-large';
-    this.#explain(captureMs);
+    const leastMb = oversizedMb(String(evalue));
+    if (leastMb > 0) this.#room = 'too-large';
+    this.#explain(captureMs, leastMb);
     devices.ranOutOfMemory(this.isExhausted);
   }
 
   /** Says why memory ran out `agoMs` ago, unless the cell would have failed on any empty GPU. */
-  #explain(agoMs: number): void {
+  #explain(agoMs: number, leastMb = 0): void {
     const { devices, now } = this.#deps;
     this.#noteNeighbours();
     const wasShared =
@@ -143,8 +144,8 @@ export class SharedRun {
       ? ` A program outside NotebookOS, process ${outsider.pid} (${outsider.name}), holds ${gbText(outsider.mb)} of that GPU and never gives way.`
       : '';
     const failure = `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on`;
-    if (!wasShared && !devices.hasRoomierGpu()) {
-      if (outsider) this.#say(`${failure} its GPU.${outside}`);
+    if (!wasShared && !devices.hasRoomierGpu(leastMb)) {
+      if (outsider && leastMb === 0) this.#say(`${failure} its GPU.${outside}`);
       return;
     }
     this.isExhausted = true;

@@ -92,7 +92,10 @@ export class Allowance {
     const isOverQuota = executions.slots[sessions[kernel.session]?.active ?? -1]?.isOverQuota;
     if (!isOverQuota && free > 0 && free * 1000 < gpuMillis)
       return `One host has ${free} free. To take fewer, interrupt this cell and begin it with %%gpus ${free}.`;
+    if (hintsOf(submit).gpus !== undefined) return '';
     const why = gpuReason ? `This cell takes a GPU, because ${gpuReason}. ` : '';
+    // The advice below is for a cell that may have been given its GPU by mistake.
+    if (gpuReason?.includes('on a GPU')) return why.trimEnd();
     return `${why}If this cell needs neither a GPU nor a variable on one, interrupt it and begin it with %%gpus 0.`;
   }
 

@@ -62,7 +62,7 @@ function originOf(state: State, { proc }: Candidate, cell: Execution): string {
     return ' That is what a running job of the same program holds.';
   const isOwed =
     hasCuda(proc) && (state.sessions[cell.session]!.gpuUse?.neededMb ?? 0) > proc.keptMb;
-  return isOwed ? ' That includes the cache which this notebook has emptied for a neighbour.' : '';
+  return isOwed ? ' The notebook had that much before it gave way.' : '';
 }
 
 /** Names what is in the way if that is not a running cell, which other sentences explain. */

@@ -121,9 +121,9 @@ export class GpuMeter {
   }
 
   /** Whether kernels can have clearly more memory on another GPU of the host than on this one. */
-  hasRoomierGpu(gpu: number): boolean {
+  hasRoomierGpu(gpu: number, leastMb: number): boolean {
     const usableMb = this.gpus().map(({ memoryMb, outsideMb }) => memoryMb - outsideMb);
-    return withMarginMb(usableMb[gpu] ?? Infinity) < Math.max(...usableMb);
+    return Math.max(leastMb, withMarginMb(usableMb[gpu] ?? Infinity)) < Math.max(...usableMb);
   }
 
   /** Whether the last two readings were equal. */
