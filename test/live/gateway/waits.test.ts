@@ -86,15 +86,15 @@ test('the idle of another request repeats busy only once a cell is shown as wait
   assert.is(await busyAfterIdle(), 2);
 });
 
-test('a notice has one line for the cause and one of advice, and promises no time', async () => {
+test('the notice of a cell that asked for its GPUs has one line, and promises no time', async () => {
   start({ timeSliceMs: 20_000 });
   await training('ann');
   const [bob, cid] = [await training('bob'), await training('cid')];
   await pause(3_000);
   const cause = 'A running cell may finish its time slice first.';
-  const [first, advice, ...more] = bob.shown()[0]!.split('\n');
+  const [first, ...more] = bob.shown()[0]!.split('\n');
   assert.is(first, `NotebookOS: waiting for 2 GPUs, number 1 in line. ${cause}`);
-  assert.equal([advice!.includes('%%gpus 0'), more], [true, []]);
+  assert.equal(more, []);
   assert.match(cid.shown()[0]!, 'number 2 in line');
   assert.not.match(cid.shown()[0]!, /\b(ann|bob)\b/);
   await until(bob.runs, 'the first has its turn', 20_000);
