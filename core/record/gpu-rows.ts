@@ -13,24 +13,25 @@ const MAX_ROWS_OF_WHOLE_GPUS = 5_000;
 /** Samples the usage of the GPUs for gpus.csv, in a simulated or live run. */
 export class GpuSamples {
   readonly #write: (row: Field[]) => void;
+  readonly #everyMs: number;
   readonly #endMs: number;
   #next = 0;
   #errors = 0;
 
   /** `endMs` is the expected length of the run, or 0 if it is unknown. */
-  constructor(write: (row: Field[]) => void, endMs: number) {
+  constructor(write: (row: Field[]) => void, everyMs: number, endMs: number) {
     this.#write = write;
+    this.#everyMs = everyMs;
     this.#endMs = endMs;
   }
 
   /** Takes the samples that are due up to `at`. Call it before the scheduler's step at that time. */
   before(at: number, state: State): void {
-    const { timelineMs } = state.config;
     const maxRows = state.sharesGpus ? MAX_ROWS : MAX_ROWS_OF_WHOLE_GPUS;
     while (this.#next <= at) {
       const rows = this.take(this.#next, state);
       const minMs = (rows * Math.max(this.#endMs, this.#next)) / maxRows;
-      this.#next += timelineMs * Math.max(1, Math.ceil(minMs / timelineMs));
+      this.#next += this.#everyMs * Math.max(1, Math.ceil(minMs / this.#everyMs));
     }
   }
 

@@ -100,7 +100,7 @@ function writeReports(part: JournalPart, name: string, folder: RunFolder): Summa
   const oracle = oracleOf(trace);
   const timeline = new Timeline(rows, part.config.timelineMs, oracle, work.endMs);
   const gpuRows = folder.csv('gpus.csv');
-  const gpus = new GpuSamples((row) => gpuRows.row(row), work.endMs);
+  const gpus = new GpuSamples((row) => gpuRows.row(row), part.config.timelineMs, work.endMs);
   const measured = measure(part, work, name, { cells, events, timeline, gpus });
   for (const writer of [cells, events, rows, gpuRows]) writer.close();
   const { recorder, state, summary } = measured;

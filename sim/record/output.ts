@@ -51,7 +51,8 @@ export class Output {
     const events = this.csv('events.csv');
     const rows = this.csv('timeline.csv');
     const gpuRows = this.csv('gpus.csv');
-    const gpus = gpuRows && new GpuSamples((row) => gpuRows.row(row), traceEndMs);
+    const gpus =
+      gpuRows && new GpuSamples((row) => gpuRows.row(row), config.timelineMs, traceEndMs);
     this.streams = [cells, events, rows, gpuRows].filter((writer) => writer !== undefined);
     const timeline =
       rows && new Timeline(rows, config.timelineMs, oracle, traceEndMs, config.timelineRows);

@@ -41,6 +41,8 @@ interface SessionSums {
   lostMs: number;
 }
 
+/** The shortest interval of the rows of gpus.csv. */
+const SAMPLE_MS = 60_000;
 const MS_PER_HOUR = 3_600_000;
 const GPU_MS_PER_HOUR = 1000 * MS_PER_HOUR;
 /**
@@ -55,7 +57,7 @@ export class RunRecord {
   #run: RunFolder | undefined;
   #cells: CsvWriter | undefined;
   #gpus: CsvWriter | undefined;
-  readonly #samples = new GpuSamples((row) => this.#gpus?.row(row), 0);
+  readonly #samples = new GpuSamples((row) => this.#gpus?.row(row), SAMPLE_MS, 0);
   readonly #cellGpus = new CellGpus();
   readonly #row: Field[] = [];
   readonly #sessions = new Map<number, SessionSums>();

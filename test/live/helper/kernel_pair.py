@@ -275,6 +275,10 @@ class Pair:
         delta = self.kernels[0].record(nbos['record'])['delta']
         if shipped:
             self.apply(delta, 'unloadable' in words)
+        if code.startswith('%%time'):
+            # An old IPython shows the error of a timed cell, but replies that the cell succeeded.
+            errors = [each['content'] for each in shown if each['msg_type'] == 'error']
+            reply = {**errors[0], 'status': 'error'} if errors else reply
         return text_of(reply, shown)
 
     def put_calls(self, lines):
