@@ -16,7 +16,7 @@ const cells = steps.filter((step) => step.kind === 'cell');
 
 /** Drops sizes and times. */
 function stable(text: string): string {
-  return text.replaceAll(/\d+(\.\d+)?( ?(s|min)\b)?/g, 'N');
+  return text.replaceAll(/(\d+ min )?\d+(\.\d+)?( ?(s|min)\b)?/g, 'N');
 }
 
 onPretend(test, 'the tutorial on sharing a GPU does what it says', async () => {
@@ -34,7 +34,7 @@ onPretend(test, 'the tutorial on sharing a GPU does what it says', async () => {
         body: JSON.stringify(session),
       });
       const client = await system.client(kernel.id);
-      // Otherwise the third notebook's import could outlast the training's time slice.
+      // Otherwise the third notebook's import could outlast the training.
       await client.run('%%gpus 0\nimport torch', { limitMs: CELL_MS });
       return (at: number) =>
         client.execute(cells[at]!.code, { limitMs: 2 * CELL_MS, metadata: { cellId: `${at}` } });
