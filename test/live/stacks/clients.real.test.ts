@@ -36,7 +36,7 @@ test.before(async () => {
     JUPYTER_PATH: join(folder, 'share', 'jupyter'),
     NBOS_TOKEN: system.token,
     NBOS_URL: system.url,
-    NBOS_SECRET_URL: /http:\S+\/t\/[0-9a-f]+/.exec(system.output)?.[0],
+    NBOS_SECRET_URL: JSON.parse((await system.nbos(['connect', '--json'])).stdout).withoutToken,
   };
 });
 test.after(async () => {
