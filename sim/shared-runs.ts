@@ -15,7 +15,7 @@ import type { SharedGpus } from './shared-gpus.ts';
 /** A host reports a running cell's memory this long after the cell's code has begun. */
 const OBSERVE_MS = 2_000;
 const ROOM_POLL_MS = 500;
-/** A host learns only the size of the allocation that has failed, not what the cell will need. */
+/** The assumed size of a failed allocation. A real host sees only that, not the cell's need. */
 const ALLOCATION_MB = 256;
 
 interface Parts {

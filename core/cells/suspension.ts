@@ -176,7 +176,8 @@ export function awaitMemory(state: State, event: MemoryAwaited): void {
   if (execution.state === 'running' && runsShared) {
     const devices = devicesOf(execution);
     const proc = processIn(state.hosts[ranOn]!, execution.container);
-    // The library has emptied its cache before it asked.
+    // PyTorch empties its cache before it waits for memory, so no cache is left to free. The
+    // process is in the middle of a cell, so it can be parked but not restarted.
     if (proc !== undefined) Object.assign(proc, { cacheMb: undefined, canRestart: false });
     giveBack(state, execution);
     awaitTurn(state, execution, devices, 'waited-for-memory');

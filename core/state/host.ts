@@ -34,7 +34,7 @@ export interface Host {
   state: HostState;
   /** the host has missed heartbeats, and gets no new cells or replicas */
   isSuspect: boolean;
-  /** see `HostApart` */
+  /** set while the host reaches the gateway but not other hosts; see `HostApart` */
   isApart?: true | undefined;
   /** the container starts that have failed since the last one succeeded; see hosts/failing.ts */
   failedStarts?: FailedStarts | undefined;

@@ -39,7 +39,7 @@ export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): 
     policy: history.policy,
     totals: level ?? {
       gpus,
-      // Cells that shared a GPU are each recorded with a whole one.
+      // The record counts a whole GPU for each cell that shared one, so the sum can be too large.
       boundGpus: Math.min(gpus, sum(running.map((cell) => cell.gpus))),
       demandedGpus: sum(notebooks.map(({ gpus }) => gpus)),
       hosts: up.length,

@@ -40,7 +40,7 @@ export interface SupervisorDependencies extends ProcessDependencies {
   readonly afterStep?: ((context: Context) => void) | undefined;
 }
 
-/** Loading variables onto a GPU waits for memory at most this long, well within `loadMs`. */
+/** The longest wait for GPU memory while variables load. It ends before the load times out. */
 const MAX_LOAD_WAIT_MS = 300_000;
 
 export type GpuParameters = Pick<CellRun, 'devices' | 'cards' | 'budget'>;

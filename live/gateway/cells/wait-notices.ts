@@ -43,7 +43,7 @@ interface Wait {
   readonly hint?: string | undefined;
 }
 
-/** Notices about hosts. Each is '' while it does not apply. */
+/** Texts that tell a user why a cell waits for a host. Each is '' while it does not apply. */
 interface HostNotices {
   /** says for how long the running cell waits for its silent host */
   outage(kernel: LiveKernel): string;

@@ -93,7 +93,8 @@ export function workloadRoutes(workloads: Workloads | undefined, limits: HttpLim
       handle: async (context) => {
         const name = context.req.param('file') ?? '';
         const file = await open(await workloads.pathOf(named(context), name));
-        // An attachment, so that names from an uploaded trace never run on the site's origin.
+        // Sent as a download: the report has text from an uploaded trace, and a browser must not
+        // run that as a page of this site.
         return context.body(Readable.toWeb(file.createReadStream()) as ReadableStream, 200, {
           'content-type': 'application/octet-stream',
           'content-disposition': `attachment; filename="${name}"`,

@@ -423,7 +423,7 @@ export class HostGpus {
     // A library that reports more than the driver's figure has grown since that reading.
     if (usedMb > Math.max(proc.usedMb, proc.heldMb ?? 0)) proc.heldMb = undefined;
     Object.assign(proc, facts);
-    // A library empties its cache before it asks for room.
+    // PyTorch empties its cache before it waits for memory, so none is left.
     if (this.#awaited.has(kernel)) Object.assign(proc, { cacheMb: 0, canRestart: false });
     proc.keptMb = proc.heldMb ?? proc.usedMb + proc.cards.length * this.#memory.contextMb;
     // The kernel's own code can forge the size of its cache.

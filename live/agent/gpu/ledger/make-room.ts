@@ -27,6 +27,7 @@ export interface Allocation extends RoomRequest {
 }
 
 /**
+ * The answer to a process whose GPU allocation has failed.
  * - `made`: the allocation should be tried again
  * - `too-large`: it would also fail without other kernels on the GPU
  * - `refused`: other kernels keep the memory, or the request was withdrawn
