@@ -157,6 +157,8 @@ export interface CudaDependencies {
   checkpoint(python: string, order: CheckpointOrder, limitMs: number): Promise<Answer>;
   /** The running cell. A restore sets its `hasGpus`, because only a lease allows a restore. */
   runningCell(): { hasGpus: boolean } | undefined;
+  /** Whether the process computes or waits for a core, which explains a late answer. */
+  isRunnable(): boolean;
 }
 
 /**
@@ -223,7 +225,8 @@ export class HelperCuda implements KernelCuda {
    */
   async unlessBlocked<T>(work: () => Promise<T>, blocked: () => T = refuseBlocked): Promise<T> {
     const isParked = (): boolean => this.#tree !== undefined;
-    if (isParked() && !(await this.#askBriefly('ping', {}, MEASURE_MS))) return blocked();
+    const isSilent = isParked() && !(await this.#askBriefly('ping', {}, MEASURE_MS));
+    if (isSilent && !this.#deps.isRunnable()) return blocked();
     const working = work();
     while (!(await isOverWithin(working, MEASURE_MS))) {
       if (!isParked()) continue;

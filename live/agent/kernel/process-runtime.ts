@@ -50,6 +50,7 @@ import type { StartQueue } from './start-queue.ts';
 import { type PickedRecord, splitReply } from './state/records.ts';
 import { StateExchange } from './state/state-exchange.ts';
 import { UnsavedNotes } from './state/unsaved-notes.ts';
+import { hasRunnableThread } from './tree/descendants.ts';
 import { pauseExceptServers } from './tree/partial-pause.ts';
 
 /** What all kernel processes of a host share. */
@@ -110,6 +111,7 @@ export class ProcessRuntime implements KernelRuntime {
       this.#kernel!.ask(channel, type, content, ms),
     checkpoint: (...order) => runCheckpointer(this.#kernel!.process!, ...order),
     runningCell: () => this.#running,
+    isRunnable: () => hasRunnableThread(this.pid),
   });
   /** Number of the latest pause in which the helper was asked to collect. */
   #pauses = 0;

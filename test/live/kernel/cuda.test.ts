@@ -20,6 +20,7 @@ class SavingProcess {
     },
     checkpoint: async () => ({ state: 'done', parked: [1] }),
     runningCell: () => undefined,
+    isRunnable: () => false,
   });
 
   async save() {
@@ -62,5 +63,20 @@ test('a long save goes on while its process is on the GPU, or parked and answeri
   kernel.finish();
   assert.is(await kernel.outcomeAfterMinute(), 'saved');
 });
+
+for (const isRunnable of [true, false])
+  test(`after a late ping, a ${isRunnable ? 'starved process needs no' : 'sleeping process needs a'} GPU`, async () => {
+    const cuda = new HelperCuda({
+      ask: async (_, type) => {
+        if (type === 'nbos_ping_request') throw new NbosError('kernel-timeout', 'no answer');
+        return { state: 'done', cards: 0 };
+      },
+      checkpoint: async () => ({ state: 'done', parked: [1] }),
+      runningCell: () => undefined,
+      isRunnable: () => isRunnable,
+    });
+    await cuda.park(1_000);
+    assert.is((await cuda.needs('!ls', true)).gpus, isRunnable ? 0 : 1);
+  });
 
 test.run();

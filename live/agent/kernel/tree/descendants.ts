@@ -18,9 +18,20 @@ export function pidsIn(file: string): number[] {
   return words.map(Number).filter((pid) => pid > 0);
 }
 
+/** Whether a thread of the process computes, or waits for a core or a disk. */
+export function hasRunnableThread(pid: number): boolean {
+  const statusOf = (thread: string): string =>
+    orElse(() => readFileSync(`${thread}/status`, 'utf8'), '');
+  return threadsOf(pid).some((thread) => /^State:\s+[RD]/m.test(statusOf(thread)));
+}
+
 function listedChildren(pid: number): number[] {
-  const threads = orElse(() => readdirSync(`/proc/${pid}/task`), []);
-  return threads.flatMap((thread) => pidsIn(`/proc/${pid}/task/${thread}/children`));
+  return threadsOf(pid).flatMap((thread) => pidsIn(`${thread}/children`));
+}
+
+/** The directory in /proc of each of the process's threads. */
+function threadsOf(pid: number): string[] {
+  return orElse(() => readdirSync(`/proc/${pid}/task`), []).map((id) => `/proc/${pid}/task/${id}`);
 }
 
 function scanChildren(): (pid: number) => number[] {
