@@ -24,6 +24,7 @@ const EVICTIONS = ['trim', 'park', 'end'];
  *   AT exclude|restore HOST DEVICE
  *   AT open SESSION GPUS [replicas=N]
  *   AT holds SESSION MB [pinned] [unparkable]   its host reports the process's GPU memory
+ *   AT outside HOST GPU MB         programs outside NotebookOS hold that much of the GPU
  *   AT parked|resumed SESSION      its host has suspended or resumed the cell
  *   AT refused SESSION busy|large|unparkable
  *   AT interrupt SESSION
@@ -150,6 +151,12 @@ function eventOf(core: Core, command: string): Event {
       return { kind: 'execution-replied', ...ticketed(), stateCommitMs: 0, replyMs: 0 };
     case 'holds':
       return reportOf(core, at, id, Number(second), [third, ...rest]);
+    case 'outside': {
+      const gpus = core.state.hosts[id]!.gpus.map((each, gpu) =>
+        gpu === Number(second) ? { ...each, outsideMb: Number(third) } : each,
+      );
+      return { kind: 'gpus-measured', at, host: id, gpus };
+    }
     case 'parked': {
       const usedMb = usedMbOf(core.state, processOf(core, id));
       return { kind: 'execution-parked', ...ticketed(), usedMb };

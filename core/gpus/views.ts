@@ -30,6 +30,7 @@ export function gpuView(state: State, host: Host, gpu: number, own?: TrackedProc
     host: host.id,
     gpu,
     memoryMb: host.gpus[gpu]!.memoryMb,
+    outsideMb: host.gpus[gpu]!.outsideMb,
     freeMb: freeMbOf(host, gpu, own),
     load: processes.reduce((sum, each) => sum + (each.state === 'running' ? each.load : 0), 0),
     processes,

@@ -52,9 +52,14 @@ function best(offers: readonly GpuOffer[], cell: GpuRequest): GpuOffer | undefin
     (each.isSmall || cell.neededMb === 0) &&
     roomyMb > 0 &&
     each.likelyFreeMb + (isTight ? yieldingMb(each) : 0) < roomyMb;
+  // Idle notebooks make room for a newcomer that grows, but outside programs do not.
+  const freeableMb = Math.max(...offers.map((each) => each.freeMb + yieldingMb(each)));
+  const isTakenFromOutside = ({ memoryMb, outsideMb = 0 }: GpuOffer): boolean =>
+    cell.neededMb === 0 && memoryMb - outsideMb < ROOMY_SHARE * Math.min(memoryMb, freeableMb);
   return minBy(offers, (each) => [
     Number(cell.prefersLast && !each.isLast),
     Number(each.ends > 0),
+    Number(isTakenFromOutside(each)),
     Number(isCramped(each)),
     each.longCells,
     -each.likelyFreeMb,

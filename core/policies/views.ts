@@ -73,6 +73,8 @@ export interface GpuView {
   /** the GPU's index on its host */
   readonly gpu: number;
   readonly memoryMb: number;
+  /** memory of programs outside NotebookOS, which never give way; absent means none */
+  readonly outsideMb?: number;
   /** memory that no process holds or was promised; 0 while a cell has the whole GPU */
   readonly freeMb: number;
   /** the sum of the running processes' loads; above 1, they slow each other */
