@@ -141,6 +141,7 @@ onPretend(test, 'a notebook is parked without its cache, and returns to less mem
     assert.is(await ann.printed('print(weights.cpu().tolist())'), '[0, 1, 2, 3]');
     const note = /outside NotebookOS, process \d+ \(python\), holds 3.3 GB/;
     assert.match(await ann.failure('mb(6000)'), note);
+    assert.match(await ann.printed('try: mb(6000)\nexcept torch.OutOfMemoryError: mb(10)'), note);
   });
 });
 

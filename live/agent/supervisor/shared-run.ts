@@ -43,6 +43,7 @@ export class SharedRun {
   #hasExplainedWait = false;
   /** The answer to the cell's latest request for room. */
   #room: Room | undefined;
+  #hadTooLarge = false;
   readonly #errors = new MemoryErrors();
 
   constructor(deps: ProcessDependencies, process: KernelProcess, cell: Cell) {
@@ -126,7 +127,13 @@ export class SharedRun {
       if (await isOverWithin(devices.read(), MAX_READ_MS)) devices.measureContext(usedMb);
     } else if (usesCuda && usedMb === 0)
       inBackground(log, 'the memory of the GPUs was not read', devices.read(), { kernel });
-    if (this.#isJob || !this.#errors.hasFailed(reply, usesCuda, devices.hasProgramLeft())) return;
+    if (this.#isJob) return;
+    if (!this.#errors.hasFailed(reply, usesCuda, devices.hasProgramLeft())) {
+      // Code such as a batch size finder has caught the error, and may have chosen a smaller size.
+      if (this.#hadTooLarge && devices.outsider())
+        this.#say(`an allocation of this cell did not fit on its GPU.${this.#outsiderText()}`);
+      return;
+    }
     const leastMb = oversizedMb(String(evalue));
     if (leastMb > 0) this.#room = 'too-large';
     this.#explain(captureMs, leastMb);
@@ -139,13 +146,10 @@ export class SharedRun {
     this.#noteNeighbours();
     const wasShared =
       this.#room !== 'too-large' && now() - this.#neighbours.at <= NEIGHBOUR_MS + agoMs;
-    const outsider = devices.outsider();
-    const outside = outsider
-      ? ` A program outside NotebookOS, process ${outsider.pid} (${outsider.name}), holds ${gbText(outsider.mb)} of that GPU and never gives way.`
-      : '';
+    const outside = this.#outsiderText();
     const failure = `this ${this.#isJob ? 'job' : 'cell'} ran out of memory on`;
     if (!wasShared && !devices.hasRoomierGpu(leastMb)) {
-      if (outsider && leastMb === 0) this.#say(`${failure} its GPU.${outside}`);
+      if (outside && leastMb === 0) this.#say(`${failure} its GPU.${outside}`);
       return;
     }
     this.isExhausted = true;
@@ -167,6 +171,12 @@ export class SharedRun {
     this.#say(`${failure} ${where}.${outside} ${advice}${caveat}${cause}`);
   }
 
+  #outsiderText(): string {
+    const outsider = this.#deps.devices.outsider();
+    if (outsider === undefined) return '';
+    return ` A program outside NotebookOS, process ${outsider.pid} (${outsider.name}), holds ${gbText(outsider.mb)} of that GPU and never gives way.`;
+  }
+
   /** Resolves true once there is room. Tells the user, once in a cell, why that takes long. */
   async awaitRoom(room: Promise<Room>): Promise<boolean> {
     // Batch clients send no cell id, and would store the note as output.
@@ -178,6 +188,7 @@ export class SharedRun {
       this.#say('an allocation waits for other notebooks to free GPU memory.');
     }
     this.#room = await room;
+    this.#hadTooLarge ||= this.#room === 'too-large';
     return this.#room === 'made';
   }
 
