@@ -25,6 +25,8 @@ const HOST_WORDS: Readonly<Record<HostRowState, string>> = {
 
 /** With more GPUs, the bars are small and have no labels, so that all fit on the screen. */
 const MAX_LABELLED_GPUS = 16;
+/** A segment with a smaller part of its bar is too narrow for a program's owner and name. */
+const MIN_LABELLED_SHARE = 0.2;
 const MAX_LISTED_HOLDERS = 12;
 
 /** A size in the GB of the run that is shown. */
@@ -44,8 +46,12 @@ interface BarsProps {
 /** One bar for each GPU with a segment for each holder, and who is parked or waits. */
 export function GpuBars({ hosts, usage, summaryOf, canChoose = false }: BarsProps) {
   const isMany = hosts.flatMap(({ gpus }) => gpus).length > MAX_LABELLED_GPUS;
-  // A program's segment is often too narrow for its name, and no table lists it.
-  const programs = usage.gpus.flatMap(({ holders }) => holders.filter(({ pid }) => pid));
+  // No table lists outside programs, so those whose segments cannot show their names get a list.
+  const programs = usage.gpus.flatMap(({ holders, totalMb }) =>
+    holders.filter(
+      ({ pid, memoryMb }) => pid && (isMany || memoryMb < MIN_LABELLED_SHARE * totalMb),
+    ),
+  );
   return (
     <>
       {hosts.length === 0 && <p class="empty">No host has joined yet.</p>}

@@ -2,7 +2,6 @@ import { gpuSizesOf } from '../config/config.ts';
 import { type Execution, partsOf } from '../state/execution.ts';
 import { devicesIn, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
 import { devicesOf, type Host, installedGpuMillis, type Lease } from '../state/host.ts';
-import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
 /**
@@ -24,6 +23,8 @@ export interface Holding {
   readonly leasedShare?: number;
   /** it can be neither parked nor restarted, so it never gives way */
   readonly isStuck?: true;
+  /** set for a waiting cell whose GPU state is in host memory */
+  readonly isParked?: true;
 }
 
 export interface Holder extends Holding {
@@ -72,12 +73,7 @@ export function clusterUsage(state: State, at: number): ClusterUsage {
     waiting: state.queue
       .inOrder()
       .filter((cell) => cell.need.gpuMillis > 0)
-      .map((cell) => ({
-        session: cell.session,
-        state: 'waiting',
-        memoryMb: lackingMb(state, state.sessions[cell.session]!, cell.turn?.awaitedMb),
-        forMs: at - cell.waitingSince,
-      })),
+      .map((cell) => waiterOf(state, cell, at)),
   };
 }
 
@@ -218,16 +214,23 @@ function isWaiting({ executions, sessions }: State, session: number): boolean {
   return cell !== undefined && cell.waitingSince !== -1 && cell.need.gpuMillis > 0;
 }
 
-/** What a waiting notebook is known to need beyond the memory that it has on GPUs. */
-function lackingMb({ hosts }: State, { id, replicas, gpuUse }: Session, awaitedMb = 0): number {
+/** A waiting cell, with what it is known to need beyond the memory that it has on GPUs. */
+function waiterOf({ hosts, sessions }: State, cell: Execution, at: number): Holder {
+  const { id, replicas, gpuUse } = sessions[cell.session]!;
   const proc = replicas
     .flatMap(({ host }) => hosts[host]?.processes ?? [])
     .find(({ session, keptMb }) => session === id && keptMb > 0);
   const keptMb = proc?.keptMb ?? 0;
   const neededMb = Math.max(
     keptMb,
-    awaitedMb,
+    cell.turn?.awaitedMb ?? 0,
     gpuUse?.neededMb || (proc ? 0 : (gpuUse?.peakMb ?? 0)),
   );
-  return proc !== undefined && isOnGpu(proc) ? neededMb - keptMb : neededMb;
+  return {
+    session: id,
+    state: 'waiting',
+    memoryMb: proc !== undefined && isOnGpu(proc) ? neededMb - keptMb : neededMb,
+    forMs: at - cell.waitingSince,
+    ...(proc?.state === 'parked' && { isParked: true as const }),
+  };
 }

@@ -63,8 +63,9 @@ export function stateText({ state, forMs, leasedShare, isStuck }: NamedHolder): 
 }
 
 /** The place of a waiting cell in the queue, which counts from 0. */
-export function queueText({ forMs = 0 }: NamedHolder, place: number): string {
-  return `${place === 0 ? 'next' : `number ${place + 1}`} in line, for ${roughTime(forMs)}`;
+export function queueText({ forMs = 0, isParked }: NamedHolder, place: number): string {
+  const rank = place === 0 ? 'next' : `number ${place + 1}`;
+  return `${rank} in line, for ${roughTime(forMs)}${isParked ? ', parked in RAM' : ''}`;
 }
 
 /** Whole seconds below a minute, and whole minutes above. */

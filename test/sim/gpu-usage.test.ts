@@ -122,12 +122,16 @@ test('in a crowded lesson, the usage has each process and each waiting cell once
     assert.is(new Set(listed).size, listed.length);
     for (const { session, keptMb } of state.hosts[0]!.processes)
       assert.ok(keptMb === 0 || listed.includes(session), `session ${session} at ${at}`);
+    for (const { session } of waiting.filter(({ isParked }) => isParked)) {
+      assert.not.ok(holders.some((each) => each.session === session));
+      seen.add('waiting in RAM');
+    }
     for (const { state, forMs = 0 } of [...holders, ...parked, ...waiting]) {
       assert.ok(forMs >= 0);
       seen.add(state);
     }
   }
-  assert.equal([...seen].sort(), ['idle', 'running', 'waiting']);
+  assert.equal([...seen].sort(), ['idle', 'running', 'waiting', 'waiting in RAM']);
 });
 
 test('the students of a lesson run the same cells, each at their own pace', () => {
