@@ -390,6 +390,7 @@ class RunningAgent implements Agent {
       openNetwork: this.#options.runtimes.openNetwork,
       suspends: true,
       checksNeed: true,
+      knowsAskedGpus: true,
       ...(this.#options.setup && { describesSetup: true }),
       ...this.#guard?.report(undefined),
       ...capacity,

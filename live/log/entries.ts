@@ -178,6 +178,11 @@ export interface SubmitEntry {
    * 0.4.0 this is ignored, and the cell gets its `need` at once.
    */
   onDemand?: boolean;
+  /**
+   * Set with `onDemand` if the cell asks for whole GPUs, as with `%%gpus 2`. Its executor yields
+   * without a check, once it has a process that can use them.
+   */
+  asksForGpus?: true;
   /** The type or least size of GPU that the user asked for, beyond the kernel's `gpuType`. */
   gpuType?: string;
   /**

@@ -503,6 +503,8 @@ export interface AgentHello {
   suspends?: boolean;
   /** The agent checks whether a cell that is `onDemand` needs GPUs. Absent before 0.4.0. */
   checksNeed?: boolean;
+  /** The agent never runs a cell that `asksForGpus` without them. Absent before 0.7.0. */
+  knowsAskedGpus?: boolean;
   /** The agent answers `describe-setup`. Absent with containers, and before 0.7.0. */
   describesSetup?: boolean;
   /** As in a heartbeat, so that a new gateway knows the GPUs before it takes over their cells. */

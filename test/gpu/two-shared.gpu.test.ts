@@ -1,6 +1,7 @@
 // time-limit: 900 s
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
+import { textOf } from '../live/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { CELL_MS, GPUS, IS_PRETEND, onPretend, PID } from './one-host.ts';
 
@@ -51,6 +52,20 @@ onPretend(test, 'after a cell with two GPUs, an ordinary cell suspends nobody', 
   assert.match(shown, /^7\n/);
   assert.is(await cat.printed(`tiny.step(); print(saved); ${PID}`), shown);
   for (const stop of stops) await stop();
+});
+
+onPretend(test, 'a process restarts for two GPUs before its cell takes them', async () => {
+  const cat = await lab.notebook(10);
+  const pid = await cat.printed(`saved = 7; ${PID}`);
+  const stop = await lab.train(await lab.notebook(10));
+  const cell = lab.start(cat, `%%gpus 2\ntiny.step(); print('saved', saved); ${PID}`);
+  // The training keeps its GPU for an hour, so the cell cannot have both.
+  await lab.untilState(cat, undefined);
+  await lab.untilShown(cell, /waiting/);
+  await stop();
+  assert.is((await cell.done)['status'], 'ok');
+  assert.match(textOf(cell.outputs), 'saved 7');
+  assert.not.match(textOf(cell.outputs), `\n${pid}\n`);
 });
 
 test.run();

@@ -44,6 +44,8 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
       const mayLack = facts.hasWaiting || cell.start.devices.length < (kept?.cards.length ?? 0);
       const onDemand = isOnDemand(cell);
       if (!mayLack && !onDemand) return 'book';
+      if (onDemand && cell.submit.asksForGpus)
+        return void counted(context, cell, phase, { gpus: askedGpus(cell), why: '' });
       return { to: 'count', code: String(contentOf(cell)['code']), onDemand };
     }
     case 'book':
@@ -170,9 +172,13 @@ function needsNewProcess(context: Context, cell: Cell, gpus: number): boolean {
   const { ledger, replica } = context;
   const own = ledger.kept()?.cards.length ?? 0;
   if (!isOnDemand(cell) || own === 0 || !hasCuda(context) || replica.held() !== '') return false;
-  const wanted = Math.max(gpus, Math.ceil(cell.submit.need.gpuMillis / MILLIS_PER_GPU));
-  const wantsToShare = wanted === 1 && !replica.log().meta?.wholeGpus;
+  const wanted = Math.max(gpus, askedGpus(cell));
+  const wantsToShare = wanted === 1 && !cell.submit.asksForGpus && !replica.log().meta?.wholeGpus;
   return own < wanted || (own > 1 && wantsToShare && ledger.hasSharingNeighbours());
+}
+
+function askedGpus({ submit }: Cell): number {
+  return Math.ceil(submit.need.gpuMillis / MILLIS_PER_GPU);
 }
 
 /** Replaces a process that is bound to other GPUs than the cell's, or refuses the cell. */

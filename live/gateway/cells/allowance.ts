@@ -52,9 +52,10 @@ export class Allowance {
     return hosts.all().some(({ hello }) => startsWithoutGpus(takeGpus, hello));
   }
 
-  /** Whether this host finds out that a cell needs GPUs before it runs the cell without any. */
-  checksNeed(host: string): boolean {
-    return this.#options.hosts.get(host)?.hello?.checksNeed === true;
+  /** Whether this host finds out that the cell needs GPUs before it runs the cell without any. */
+  checksNeed(host: string, { submit }: Cell): boolean {
+    const hello = this.#options.hosts.get(host)?.hello;
+    return (submit.asksForGpus ? hello?.knowsAskedGpus : hello?.checksNeed) === true;
   }
 
   max(kernel: LiveKernel): number {

@@ -281,7 +281,7 @@ export class Cells {
     const host = kernel.memberOfContainer(container)?.host;
     const needsCheck =
       cell.submit.onDemand && bits === 0 && cell.ticket === ticket && isUnstarted(cell);
-    if (needsCheck && host !== undefined && !this.#options.allowance.checksNeed(host)) {
+    if (needsCheck && host !== undefined && !this.#options.allowance.checksNeed(host, cell)) {
       this.yielded(kernel, number, cell.attempt, 1, `${host} does not check what cells need`);
       return;
     }
@@ -499,9 +499,11 @@ export class Cells {
     }
     const asked = Math.ceil(cell.submit.need.gpuMillis / 1000);
     const need = needFor(kernel, cell, Math.max(gpus, asked));
-    cell.gpuReason = why || 'it uses variables on a GPU';
+    if (gpus > asked || !cell.submit.asksForGpus)
+      cell.gpuReason = why || 'it uses variables on a GPU';
     const limit = this.#options.allowance.whyNot(kernel, need.gpuMillis);
-    const refusal = limit && `this cell needs a GPU, because ${cell.gpuReason}: ${limit}`;
+    const cause = cell.gpuReason ? `this cell needs a GPU, because ${cell.gpuReason}: ` : '';
+    const refusal = limit && cause + limit;
     this.step(kernel, cell, { kind: 'yielded', attempt, need, refusal });
   }
 

@@ -83,7 +83,11 @@ export class Intake {
     const cellNeed = allowance.isPerCell ? chosenNeed(kernel, hints) : undefined;
     const need = needOf(cellNeed ?? usualNeed(kernel.meta), hints);
     const isUsual = need.gpuMillis > 0 && hints.gpus === undefined;
-    const onDemand = isUsual && allowance.isOnDemand(kernel) && isPlainCell(request);
+    const mayStartWithoutGpus = allowance.isOnDemand(kernel) && isPlainCell(request);
+    const onDemand = isUsual && mayStartWithoutGpus;
+    // Whole GPUs would stand still while the kernel starts a process, so they are taken afterwards.
+    const asksForGpus =
+      !isUsual && need.gpuMillis >= 1000 && mayStartWithoutGpus && isCounted(request);
     const max = Math.max(onDemand ? 0 : need.gpuMillis, cellNeed?.gpuMillis ?? 0);
     const cellGpuType = allowance.isPerCell ? hints.notebookGpuType : undefined;
     const gpuType = allowance.isPerCell
@@ -113,6 +117,7 @@ export class Intake {
           msgId,
           need,
           ...(onDemand && { onDemand }),
+          ...(asksForGpus && { onDemand: true, asksForGpus }),
           ...(gpuType && { gpuType }),
           ...request,
         },
@@ -208,7 +213,7 @@ function submitEntryOf(
   kernel: LiveKernel,
   read: Pick<
     SubmitEntry,
-    'session' | 'msgId' | 'need' | 'onDemand' | 'gpuType' | 'content' | 'metadata'
+    'session' | 'msgId' | 'need' | 'onDemand' | 'asksForGpus' | 'gpuType' | 'content' | 'metadata'
   >,
   message: JupyterMessage,
 ): SubmitEntry {

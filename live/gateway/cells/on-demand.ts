@@ -24,7 +24,7 @@ export function needFor({ meta }: LiveKernel, { submit }: Cell, gpus: number): R
 /** Why a cell took GPUs or none, for `nbos explain`; '' if that is not known. */
 export function gpuReasonOf({ submit, gpuReason, devices, attempt }: Cell): string {
   if (gpuReason) return `it needs a GPU, because ${gpuReason}`;
-  if (submit.onDemand)
+  if (submit.onDemand && !submit.asksForGpus)
     return attempt > 0 && devices.length === 0 ? 'it takes no GPU, because it can reach none' : '';
   // A cell that ended under an earlier gateway has no time, and no request either.
   if (submit.need.gpuMillis === 0 || submit.submittedAt === 0) return '';

@@ -357,6 +357,7 @@ export class FakeAgents {
       store: this.hasStore ? 'shelf:' : 'none',
       suspends: !this.isOld,
       checksNeed: !this.isOld,
+      knowsAskedGpus: !this.isOld,
       describesSetup: !this.isOld,
       hasSimulatedGpus: this.#realGpus === undefined,
       ...this.#gpuReport(host),
@@ -659,7 +660,8 @@ export class FakeAgents {
     }
     const { submit } = group.log.open.get(start.cell)!;
     const { header, content, msgId } = submit;
-    const gpus = Number(/reaches (\d+) cards/.exec(content)?.[1] ?? 0);
+    const asked = submit.asksForGpus ? submit.need.gpuMillis / 1000 : 0;
+    const gpus = Number(/reaches (\d+) cards/.exec(content)?.[1] ?? asked);
     if (gpus > start.devices.length) {
       const { cell, attempt, epoch, executor: member } = start;
       const yields = (): void => {
