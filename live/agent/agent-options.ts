@@ -11,6 +11,7 @@ import type { KernelDevices } from './gpu/kernel-devices.ts';
 import type { KernelEvents, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 import type { AgentLimits } from './limits.ts';
 import type { GatewayPlace } from './links/gateway-link.ts';
+import type { LogReader } from './links/log-reader.ts';
 import type { MemoryBudget } from './memory/budget.ts';
 import type { Blobs, LogStore, Notify, Peers, Replica, Room } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
@@ -152,6 +153,8 @@ export interface AgentOptions {
    */
   storeUrl?: string;
   log: Logger;
+  /** Lets the gateway copy the log of a host that has its own data directory. */
+  logReader?: LogReader | undefined;
   limits?: Partial<AgentLimits>;
 }
 

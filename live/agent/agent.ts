@@ -340,6 +340,7 @@ class RunningAgent implements Agent {
       log,
       grants: this.#grants,
       setup: this.#options.setup,
+      logReader: this.#options.logReader,
       userGroups: this.#options.runtimes.userGroups,
       faults: this.#faults,
       answer: (answer, request) => {
@@ -392,6 +393,7 @@ class RunningAgent implements Agent {
       checksNeed: true,
       knowsAskedGpus: true,
       ...(this.#options.setup && { describesSetup: true }),
+      ...(this.#options.logReader && { offersLog: true }),
       ...this.#guard?.report(undefined),
       ...capacity,
       machine: machineSize(this.#options.runtimes.hasContainers === true),

@@ -16,6 +16,7 @@ import type { AskedGrants } from './grants/asked-grants.ts';
 import type { UserGroups } from './kernel/users/user-groups.ts';
 import type { LinkFaults } from './links/faults.ts';
 import type { Following } from './links/following.ts';
+import type { LogReader } from './links/log-reader.ts';
 import { withinSize } from './links/report-size.ts';
 import type { Processes } from './pool.ts';
 import { PortForwards } from './port-forwards.ts';
@@ -29,6 +30,7 @@ export interface DispatcherDependencies {
   processes: Processes;
   grants?: AskedGrants | undefined;
   setup?: Setup | undefined;
+  logReader?: LogReader | undefined;
   userGroups?: UserGroups | undefined;
   faults: LinkFaults;
   following: Following;
@@ -91,6 +93,8 @@ export class Dispatcher {
     'forward-port': ({ kernel, request }) => this.#forwards.perform(kernel, request),
     'see-workspace': ({ mark }) => seesMark(this.#deps.workspace, mark),
     'describe-setup': () => this.#deps.setup?.describe() ?? { accounts: [], pythons: [] },
+    'read-log': ({ received }) =>
+      this.#deps.logReader?.read(received) ?? { text: '', next: received },
     report: () => withinSize(this.#deps.replicas.reports(), this.#deps.reportBytes),
     follow: (request) => this.#deps.following.follow(request),
     'claim-term': ({ term }) => this.#deps.following.claim(term),

@@ -50,6 +50,7 @@ export { removeTree } from './kernel/remove-tree.ts';
 export { roomLibrary } from './kernel/room/library.ts';
 export type { CellResult, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
 export { AGENT_LIMITS, type AgentLimits, GPU_LIMITS } from './limits.ts';
+export { LogReader } from './links/log-reader.ts';
 export { replicaOpener } from './replica/open.ts';
 export { HostAccounts } from './setup/host-accounts.ts';
 export { Setup } from './setup/setup.ts';

@@ -42,6 +42,7 @@ import type { Leadership } from './leadership/leadership.ts';
 import { GATEWAY_LIMITS, type GatewayLimits } from './limits.ts';
 import { cellLog } from './record/cell-log.ts';
 import { Disks } from './record/disks.ts';
+import { HostLogs, type HostLogsOptions } from './record/host-logs.ts';
 import { Journal } from './record/journal.ts';
 import { gatewayMetrics } from './record/metrics.ts';
 import { RunRecord } from './record/run-record.ts';
@@ -123,6 +124,8 @@ export interface GatewayOptions {
   token: string;
   version: string;
   log: Logger;
+  /** the file to which the logs of joined hosts are copied; none are if omitted */
+  hostLogs?: HostLogsOptions['file'] | undefined;
   /** Called when the scheduler has failed and this gateway must be replaced; see KeptGateway. */
   onBroken?: (error: unknown) => void;
   limits?: Partial<GatewayLimits>;
@@ -260,9 +263,18 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     { gateway: data, workspace: options.workspace.reached },
     recording.registry,
   );
+  const hostLogs =
+    options.hostLogs &&
+    new HostLogs({
+      links,
+      hosts: () => links.hosts().filter((host) => controlPlane.hosts.get(host)?.hello?.offersLog),
+      file: options.hostLogs,
+      log,
+    });
   let jobs: Jobs | undefined;
   const closeRest = async (): Promise<void> => {
     disks.close();
+    hostLogs?.close();
     const jobsClosed = jobs?.close();
     controlPlane.close();
     links.close();

@@ -1,13 +1,13 @@
 # Prometheus, alerts, Grafana and logs on the gateway's machine, with Docker:
 #
-#   export NBOS_PORT=… NBOS_TOKEN=… # the site's port, and an administrator's token
-#   export NBOS_SCHEME=https NBOS_DATA=/var/lib/nbos   # after `nbos install`; not for `nbos up`
+#   export NBOS_PORT=8443 NBOS_SCHEME=https NBOS_DATA=/var/lib/nbos   # for `nbos up`, only its port
+#   export NBOS_TOKEN=…             # from `nbos token add admin --admin --label prometheus`
 #   export GRAFANA_PASSWORD=…       # of Grafana's user "admin"
 #   export ALERT_WEBHOOK=https://…  # where alerts go
 #   docker compose -f live/monitoring/compose.yml up -d
 #
 # Then open http://127.0.0.1:3000. Only this machine can reach it. Everything uses the network of the
-# machine, as `nbos up` listens there only.
+# machine, as `nbos up` listens there only. Joined hosts need nothing: the gateway has their metrics and logs.
 name: nbos-monitoring
 
 x-service: &service

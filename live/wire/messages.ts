@@ -113,6 +113,11 @@ export type GatewayRequest =
   | { t: 'see-workspace'; mark: string }
   /** Only for agents with `describesSetup` in their hello. */
   | { t: 'describe-setup' }
+  /**
+   * Asks for new lines of the agent's log. `received` is `next` of the previous answer, or ''. Only
+   * for agents with `offersLog` in their hello.
+   */
+  | { t: 'read-log'; received: string }
   /** Sends interrupt_request on the control channel, then SIGINT if there is no reply. */
   | { t: 'interrupt'; kernel: string; member: number }
   /**
@@ -154,6 +159,7 @@ interface Answers {
   'stored-kernel': StoredKernel | undefined;
   'see-workspace': WorkspaceSight;
   'describe-setup': HostSetup;
+  'read-log': LogLines;
   'suspend-cell': SuspendAnswer;
   'resume-cell': ResumeAnswer;
   'vacate-gpu': boolean;
@@ -357,6 +363,18 @@ export interface HostMemory {
   availableMb: number;
 }
 
+/** The most bytes of an agent's log in one answer. */
+export const MAX_LOG_BYTES = 1 << 17;
+
+/** Whole lines of an agent's log. */
+export interface LogLines {
+  text: string;
+  /** The position after these lines. Only the agent interprets it. */
+  next: string;
+  /** Lines were skipped, because their file is gone or one exceeds `MAX_LOG_BYTES`. */
+  hasGap?: true;
+}
+
 /** Health metrics of an agent and its machine. */
 export interface HostVitals {
   /** Free space on the disk with the logs and blobs, or -1 if unknown. */
@@ -507,6 +525,8 @@ export interface AgentHello {
   knowsAskedGpus?: boolean;
   /** The agent answers `describe-setup`. Absent with containers, and before 0.7.0. */
   describesSetup?: boolean;
+  /** The agent answers `read-log`. Only joined hosts with a log file do, from 0.7.0 on. */
+  offersLog?: boolean;
   /** As in a heartbeat, so that a new gateway knows the GPUs before it takes over their cells. */
   gpuReport?: GpuReport;
   /** The kernels' workspace directory, if the gateway should compare it across hosts. */

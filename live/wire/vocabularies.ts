@@ -29,6 +29,7 @@ const FROM_GATEWAY = {
   'stored-kernel': 'kernel:s',
   'see-workspace': 'mark:s',
   'describe-setup': '',
+  'read-log': 'received:s',
   'resend-outputs': 'kernel:s from:n',
   'forward-port': 'kernel:s request:o',
   report: '',

@@ -9,6 +9,7 @@ import {
   type Agent,
   type GpuAccess,
   HostAccounts,
+  type LogReader,
   type Reach,
   type RuntimeFactory,
   recallHost,
@@ -48,7 +49,7 @@ import {
 import type { Settings } from '../settings/settings.ts';
 import { hostId } from '../site/host-id.ts';
 import { HostLimits } from '../site/host-limits.ts';
-import { openLog } from './log.ts';
+import { logReaderOf, openLog } from './log.ts';
 import { processesOf } from './run-agent.ts';
 import { untilInterrupted } from './until-interrupted.ts';
 
@@ -69,6 +70,7 @@ interface Joining {
   workspace: string;
   hostLimits: HostLimits;
   log: Logger;
+  logReader: LogReader | undefined;
 }
 
 /** `nbos agent --join`: one host of a system whose gateway is elsewhere, until Ctrl-C. */
@@ -91,7 +93,8 @@ export async function joinSystem(
   const limits = hostLimits.atStart;
   const reach = await reachOf(given, gateways[0]!);
   const log = openLog(data, id, limits);
-  const place = { id, data, keys, gateways, reach, workspace, hostLimits, log };
+  const logReader = logReaderOf(data, id);
+  const place = { id, data, keys, gateways, reach, workspace, hostLimits, log, logReader };
   const gpus = await gpusOf(describedGpus(given), docker, log, limits, resolve(data, 'hosts', id));
   const runtimes = await runtimesOf(given, place, gpus.gpuAccess).catch(async (error) => {
     // Build the image here, so that an invited host joins with a single command.
@@ -113,7 +116,7 @@ export async function joinSystem(
 
 async function startJoined(
   given: Settings,
-  { id, data, keys, gateways, reach, workspace, hostLimits, log }: Joining,
+  { id, data, keys, gateways, reach, workspace, hostLimits, log, logReader }: Joining,
   { gpus, runtimes }: { gpus: HostGpus; runtimes: RuntimeFactory },
   wait: Acceptance,
 ): Promise<Agent> {
@@ -134,6 +137,7 @@ async function startJoined(
     setup: runtimes.python ? new Setup(runtimes.python, accounts) : undefined,
     workspace,
     log,
+    logReader,
     asksGrants: true,
     onHosts: ({ hosts, revoked, options }, from) => {
       allowed.learn(hosts, revoked);

@@ -2,7 +2,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Logger, pino } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { AGENT_LIMITS } from '../../../live/agent/index.ts';
+import { AGENT_LIMITS, LogReader } from '../../../live/agent/index.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { sourceStack } from '../../source-stack.ts';
 import { LogFile, MAX_WAITING_BYTES } from './log-file.ts';
@@ -14,15 +14,14 @@ import { LogFile, MAX_WAITING_BYTES } from './log-file.ts';
  */
 export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb }): Logger {
   const level = levelOf(process.env['NBOS_LOG']);
-  const streams =
-    process.env['NBOS_LOG_TO'] === 'stdout'
-      ? [
-          {
-            level,
-            stream: pino.destination({ dest: 1, sync: false, maxLength: MAX_WAITING_BYTES }),
-          },
-        ]
-      : [{ level, stream: openFile(data, name, logMb * 1e6) }, ALOUD];
+  const streams = logsToStdout()
+    ? [
+        {
+          level,
+          stream: pino.destination({ dest: 1, sync: false, maxLength: MAX_WAITING_BYTES }),
+        },
+      ]
+    : [{ level, stream: openFile(data, name, logMb * 1e6) }, ALOUD];
   const base = { part: name, pid: process.pid };
   const formatters = { level: (label: string) => ({ level: label }) };
   const log = pino(
@@ -37,6 +36,23 @@ export function openLog(data: string, name: string, { logMb = AGENT_LIMITS.logMb
     );
   }
   return log;
+}
+
+function logsToStdout(): boolean {
+  return process.env['NBOS_LOG_TO'] === 'stdout';
+}
+
+/** A reader of the file that `openLog` has opened; undefined if lines go to stdout. */
+export function logReaderOf(data: string, name: string): LogReader | undefined {
+  return logsToStdout() ? undefined : new LogReader(join(data, 'logs', `${name}.ndjson`));
+}
+
+/**
+ * Opens the gateway's copy of its joined hosts' logs; undefined if lines go to stdout.
+ * @throws NbosError file-unwritable
+ */
+export function openHostLogs(data: string, { logMb = AGENT_LIMITS.logMb }): LogFile | undefined {
+  return logsToStdout() ? undefined : openFile(data, 'joined-hosts', logMb * 1e6);
 }
 
 /**

@@ -70,7 +70,7 @@ import { freshSpecs } from './fresh-specs.ts';
 import { unixOf } from './gateway-account.ts';
 import { labelLeadingPod } from './leading-pod.ts';
 import { leaveRoot, leavesRoot, type Reached } from './leave-root.ts';
-import { openLog } from './log.ts';
+import { openHostLogs, openLog } from './log.ts';
 import {
   afterInvitation,
   hasLocalProcesses,
@@ -128,6 +128,8 @@ export async function runGateway(
     for (const fields of damaged) log.warn(fields, 'measured GPU costs are ignored');
     if (Object.keys(costs).length > 0) log.info(costs, 'defaults measured by `nbos doctor --gpu`');
     const { joins, invitePort } = described;
+    // Open the file now, because the gateway cannot create it once it has left root.
+    const hostLogs = joins && openHostLogs(data, described.limits);
     const [token, announce] = [givenToken(process.env), holdRunning()];
     let isWritten = false;
     const hasProcesses = described.docker === undefined && (!joins || invitePort !== undefined);
@@ -217,6 +219,7 @@ export async function runGateway(
       version: version(),
       nearby,
       log,
+      hostLogs,
       onGivenUp: endProcess,
     });
     const { url, port } = gateway;

@@ -1,8 +1,9 @@
 # OpenTelemetry Collector: brings the lines of gateway and agents into Loki.
 receivers:
   filelog:
-    # The second is there in a Swarm only.
-    include: [/var/log/nbos/*.ndjson, /var/log/nbos-gateway/logs/*.ndjson]
+    # On the gateway's machine, the first pattern includes the gateway's copy of joined hosts' logs.
+    # The second is for a Swarm. It leaves that copy out, because each node has its own collector.
+    include: [/var/log/nbos/*.ndjson, /var/log/nbos-gateway/logs/gateway.ndjson]
     start_at: beginning
     # Where it was, after a restart.
     storage: file_storage
