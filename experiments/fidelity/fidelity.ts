@@ -9,16 +9,22 @@ import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
-import { fittedLatencies } from './fitted.ts';
+import { fittedLatencies, withoutTransfers } from './fitted.ts';
 import { samplesOfRecord, summaryOfRecord } from './from-record.ts';
 import {
   historyOf,
   type JournalPart,
-  mostHosts,
+  lastRunOf,
   policyOf,
   readJournal,
   whyNotRepeated,
 } from './journal.ts';
+import {
+  clusterOf,
+  type SharedMemory,
+  sharedMemoryOf,
+  withFittingReplicas,
+} from './recorded-site.ts';
 import { loopOf, type RecordedWork, recordedWork, workloadTrace } from './recorded-trace.ts';
 import { readHistory } from './run-history.ts';
 import { type StepSamples, stepSamples } from './step-samples.ts';
@@ -53,6 +59,8 @@ export interface Fidelity {
    * scheduling decisions; '' if it did.
    */
   readonly note: string;
+  /** how the simulated site differs from the live one */
+  readonly warnings: readonly string[];
   readonly fitted: PartialConfig;
   readonly seeds: number;
   readonly headlines: readonly ComparedHeadline[];
@@ -84,18 +92,26 @@ export async function fidelityOf(
   { seeds, signal }: FidelityOptions,
 ): Promise<Fidelity> {
   readRun(folder);
-  const parts = await readJournal(folder);
-  const part = parts.at(-1)!;
+  const { part } = lastRunOf(await readJournal(folder));
   const name = folder.split('/').filter(Boolean).at(-1) ?? 'live';
   const why = whyNotRepeated(part);
   const measured = why === '' ? repeated(part, name) : await recorded(folder, part);
   const { work } = measured;
   const loop = loopOf(work);
-  const trace = workloadTrace(work, name, loop);
+  const memory = why === '' ? sharedMemoryOf(part) : undefined;
+  const trace = workloadTrace(work, name, loop, memory?.sessionMb);
   if (trace === undefined || trace.cells.count === 0)
     throw new NbosError('trace-empty', `${folder}: nobody ran a cell`, 'Replay a trace first.');
   const live = measured.summary();
-  const run: RecordedRun = { part, measured, trace, loop, seeds, signal };
+  const site = part.config.fixed ? clusterOf(part) : {};
+  const cluster = withFittingReplicas(site, trace);
+  const warnings =
+    cluster.replicas === site.replicas
+      ? []
+      : [
+          `all kernels are simulated with replicas=${cluster.replicas}, because no more hosts can hold the largest one`,
+        ];
+  const run: RecordedRun = { part, cluster, measured, memory, trace, loop, seeds, signal };
   const fitted = fittedLatencies(measured.samples());
   const simulated = await simulations(run, fitted);
   const headlines = headlinesOf(MEASURES, live, simulated);
@@ -106,7 +122,7 @@ export async function fidelityOf(
       ? ''
       : `Live figures and latencies are from the record alone, because ${why}. The simulations ` +
         "use this version's scheduler, so an error can come from its decisions too.";
-  const checked = { isSame: why === '', compared: why === '' ? events : 0, events, note };
+  const checked = { isSame: why === '', compared: why === '' ? events : 0, events, note, warnings };
   return { ...checked, fitted, seeds, headlines, heldOut, live, simulated: simulated[0]! };
 }
 
@@ -146,14 +162,16 @@ async function recorded(folder: string, part: JournalPart): Promise<Measured> {
 
 interface RecordedRun extends FidelityOptions {
   readonly part: JournalPart;
+  readonly cluster: PartialConfig;
   readonly measured: Measured;
+  readonly memory: SharedMemory | undefined;
   readonly trace: Trace;
   readonly loop: 'closed' | 'open';
 }
 
 /** Simulates the live run's workload once per seed, with the latencies fitted from that run. */
 async function simulations(
-  { part, trace, loop, seeds, signal }: RecordedRun,
+  { part, cluster, memory, trace, loop, seeds, signal }: RecordedRun,
   fitted: PartialConfig,
   counts?: (session: number) => boolean,
 ): Promise<Summary[]> {
@@ -167,31 +185,19 @@ async function simulations(
       releaseAfter: 'commit',
       // A `cards-kept` event says that an idle kernel process still occupies a GPU. If the live run
       // has none, CUDA never started, so simulate kernels that free their GPUs after each cell.
-      ...(part.events.some(({ kind }) => kind === 'cards-kept') ? {} : { gpuMemory: 'reloaded' }),
+      ...(memory || part.events.some(({ kind }) => kind === 'cards-kept')
+        ? {}
+        : { gpuMemory: 'reloaded' }),
+      ...(memory && { ...memory.config, ...withoutTransfers(fitted) }),
       // Vary only the latency seed: the scheduler's own random choices stay as in the live run.
       latencySeed: draw,
-      ...(part.config.fixed && clusterOf(part)),
+      ...cluster,
     };
     const config = configFor(policy, part.config, fitted, asLive);
     const { summary } = await simulate({ trace, policy, config, counts, signal });
     summaries.push(summary);
   }
   return summaries;
-}
-
-/** As many hosts as were up at once in the live run, of the kinds that they described. */
-function clusterOf({ config, events }: JournalPart): PartialConfig {
-  const hosts = Math.max(1, mostHosts(events));
-  const described = events.flatMap((event) => (event.kind === 'host-up' && event.described) || []);
-  const kinds = new Set(described.map((type) => JSON.stringify(type)));
-  // The journal does not say which host has come back, so only one kind can be counted.
-  const hasOneKind = kinds.size === 1 && config.hostTypes.length === 0;
-  return {
-    hosts,
-    // A live site starts kernels with fewer replicas until more hosts have joined.
-    replicas: Math.min(config.replicas, hosts),
-    ...(hasOneKind && { hostTypes: [{ ...described[0]!, maxHosts: hosts }] }),
-  };
 }
 
 /**
@@ -228,9 +234,12 @@ async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
  */
 const OF_THE_BOUND = ['oracle_host_gpu_hours', 'lower_bound_multiple'];
 
+/** Rare events on shared GPUs. Each is compared if the live run or a simulation has any. */
+const OF_SHARING = ['parkings', 'restarts', 'suspensions', 'oom_errors'];
+
 /**
  * Compares live and simulated values of the given metrics. Skips savings against another policy,
- * metrics of rare events, and metrics based on the lower bound of GPU-hours.
+ * other rare events, and metrics based on the lower bound of GPU-hours.
  */
 function headlinesOf(
   measures: readonly Measure[],
@@ -240,9 +249,10 @@ function headlinesOf(
   return measures
     .filter(
       ({ name, needsSameWork, isRare }) =>
-        !needsSameWork && !isRare && !OF_THE_BOUND.includes(name),
+        !needsSameWork && (!isRare || OF_SHARING.includes(name)) && !OF_THE_BOUND.includes(name),
     )
-    .map((measure) => headlineOf(measure, live, simulated));
+    .map((measure) => headlineOf(measure, live, simulated))
+    .filter((each) => !OF_SHARING.includes(each.name) || each.live > 0 || each.high > 0);
 }
 
 function headlineOf(
@@ -272,7 +282,8 @@ export function fidelityText(fidelity: Fidelity): string {
   const checked = `${compared} of ${events} recorded events compared`;
   const verdict = isSame ? `${checked}: the same effects as in the live run` : note;
   const many = `simulated: median, least and most of ${seeds} seeds`;
-  return `${shownTable(headlines)}${others}\n${many}\n${verdict}\n`;
+  const warnings = fidelity.warnings.map((each) => `warning: ${each}\n`).join('');
+  return `${shownTable(headlines)}${others}\n${many}\n${verdict}\n${warnings}`;
 }
 
 export const FIDELITY_HEADS = ['measure', 'live', 'simulated', 'over seeds', 'error'];

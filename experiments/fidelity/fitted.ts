@@ -36,6 +36,22 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
   };
 }
 
+/** A speed at which no copy takes a noticeable time, in GB/s. */
+const AT_ONCE_GB_PER_S = 1e6;
+
+/**
+ * Options for a trace with GPU memory. A measured step already includes the copying of tensors, so
+ * the simulator must not add it. Steps that were not measured keep the site's speeds.
+ */
+export function withoutTransfers({ parkMs, unparkMs, rebuildMs }: PartialConfig): PartialConfig {
+  return {
+    hostToDeviceGbPerS: AT_ONCE_GB_PER_S,
+    ...(parkMs !== undefined && { parkGbPerS: AT_ONCE_GB_PER_S }),
+    ...(unparkMs !== undefined && { unparkGbPerS: AT_ONCE_GB_PER_S }),
+    ...(rebuildMs !== undefined && { stateLoadMbPerS: 1000 * AT_ONCE_GB_PER_S }),
+  };
+}
+
 const PERCENTS = [0, 5, 10, 20, 30, 40, 50, 60, 70, 80, 85, 90, 95, 97.5, 99, 100] as const;
 
 /**

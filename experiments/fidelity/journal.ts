@@ -171,16 +171,29 @@ function coreOf(part: JournalPart, options: CoreOptions): Core {
     : Core.restore(start.snapshot, config, policyOf(part), options);
 }
 
-/** The most hosts that were up at once. */
-export function mostHosts(events: readonly Event[]): number {
-  const up = new Set<number>();
-  let max = 0;
-  for (const event of events) {
-    if (event.kind === 'host-up') up.add(event.host);
-    else if (event.kind === 'host-lost' || event.kind === 'host-released') up.delete(event.host);
-    max = Math.max(max, up.size);
-  }
-  return max;
+/**
+ * Joins the last sections that one gateway has written, since a long run fills several files.
+ * Returns only the very last if this scheduler does not repeat them all, as after lost events.
+ */
+export function lastRunOf(parts: readonly JournalPart[]): { part: JournalPart; isWhole: boolean } {
+  const last = parts.at(-1)!;
+  const first = parts.findLastIndex(
+    ({ start }, at) =>
+      start.snapshot === undefined || parts[at - 1]?.start.epochMs !== start.epochMs,
+  );
+  const own = parts.slice(first);
+  const joined: JournalPart = {
+    ...own[0]!,
+    // Hashes begin anew in each section, so they are checked there.
+    lines: own.flatMap(({ lines }) => lines.filter(({ t }) => t !== 'effects')),
+    hashes: [],
+    events: own.flatMap(({ events }) => events),
+    sessions: new Map(own.flatMap(({ sessions }) => [...sessions])),
+    hosts: new Map(own.flatMap(({ hosts }) => [...hosts])),
+  };
+  return own.length > 1 && [...own, joined].every((each) => whyNotRepeated(each) === '')
+    ? { part: joined, isWhole: first === 0 }
+    : { part: last, isWhole: parts.length === 1 };
 }
 
 /** Observes the replay of a recorded run, like the simulator's observers. */

@@ -156,14 +156,18 @@ export function loopOf({ sessions }: RecordedWork): 'closed' | 'open' {
 /**
  * Converts a recorded workload into a trace for the simulator; undefined if it has no sessions.
  * With `loop` 'closed' (users wait for each reply), the live system's delays are subtracted from
- * later submit times, which leaves only the users' think times between cells.
+ * later submit times, which leaves only the users' think times between cells. `sessionMb` is each
+ * session's memory, for a run on shared GPUs.
  */
 export function workloadTrace(
   work: RecordedWork,
   name: string,
   loop: 'closed' | 'open' = 'open',
+  sessionMb?: ReadonlyMap<number, number>,
 ): Trace | undefined {
   if (work.sessions.size === 0) return undefined;
+  // A recorded run time includes the slowdown by neighbours, which must not be added again.
+  const load = sessionMb && { utilizationPct: 0 };
   const builder = new TraceBuilder();
   for (const session of work.sessions.values()) {
     const { id, user, openedAt, need, gpuType, cells } = session;
@@ -175,9 +179,18 @@ export function workloadTrace(
       return submitMs;
     });
     const endMs = endOf(session, work) - delayMs;
-    const handle = builder.addSession({ id, user, gpuType, startMs: openedAt, endMs, shape: need });
+    const gpuMemoryMb = sessionMb && (sessionMb.get(session.session) ?? 0);
+    const handle = builder.addSession({
+      id,
+      user,
+      gpuType,
+      startMs: openedAt,
+      endMs,
+      shape: need,
+      gpuMemoryMb,
+    });
     cells.forEach(({ runMs: durationMs, need: shape }, index) => {
-      builder.addCell({ session: handle, submitMs: times[index]!, durationMs, shape });
+      builder.addCell({ session: handle, submitMs: times[index]!, durationMs, shape, ...load });
     });
   }
   return builder.build({ name, source: 'a recorded journal', endMs: work.endMs });

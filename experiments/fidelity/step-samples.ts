@@ -165,6 +165,8 @@ class Collector {
   readonly #executors = new Map<number, number>();
   /** time at which each container last finished a cell, by container number */
   readonly #leftAt = new Map<number, number>();
+  /** tickets of the runs that wait in a failed allocation */
+  readonly #awaitingMemory = new Set<number>();
 
   constructor(isCounted: (session: number) => boolean) {
     this.#isCounted = isCounted;
@@ -223,10 +225,16 @@ class Collector {
           this.#replied({ ...event, kind: 'execution-replied', stateCommitMs: 0, replyMs: 0 });
         break;
       }
+      case 'memory-awaited':
+        this.#awaitingMemory.add(event.ticket);
+        break;
       case 'execution-parked':
       case 'execution-resumed': {
         const { askedAt, effect } = this.#runs.get(event.execution) ?? {};
         if (askedAt === undefined || effect?.ticket !== event.ticket) break;
+        // A cell that has waited for memory on its GPU resumes without being restored.
+        const hasWaited = this.#awaitingMemory.delete(event.ticket);
+        if (hasWaited && event.kind === 'execution-resumed' && event.cards === undefined) break;
         const afterParking = event.kind === 'execution-resumed' && (event.cards?.parkings ?? 0) > 0;
         const step = event.kind === 'execution-parked' ? 'park' : 'restore';
         this.#add(afterParking ? 'parkAndRestore' : step, effect.session, event.at - askedAt);

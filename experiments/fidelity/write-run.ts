@@ -4,6 +4,7 @@ import { GpuSamples } from '../../core/record/gpu-rows.ts';
 import { fromRecordText } from '../../core/record/history.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
 import { type Execution, STEP } from '../../core/state/execution.ts';
+import { counted } from '../../core/text.ts';
 import { Recorder } from '../../sim/record/recorder.ts';
 import { writeHosts, writeSessions, writeSummary } from '../../sim/record/reports.ts';
 import { type Summary, summarize } from '../../sim/record/summary.ts';
@@ -14,6 +15,7 @@ import { summaryOfRecord } from './from-record.ts';
 import {
   historyOf,
   type JournalPart,
+  lastRunOf,
   parseJournal,
   policyOf,
   replayPart,
@@ -28,6 +30,9 @@ export interface RecordedRun {
   /** the text of the run's journal, as newline-delimited JSON */
   readonly journal: string;
   readonly name: string;
+  readonly warnings?: readonly string[];
+  /** the number of notebooks that a replay has played; the journal may have others too */
+  readonly notebooks?: number;
   readonly provenance: Readonly<Record<string, unknown>>;
 }
 
@@ -42,14 +47,20 @@ export async function writeRecordedRun(
   run: RecordedRun,
 ): Promise<{ summary: Summary; warnings: string[] }> {
   const parts = await parseJournal(run.journal, JOURNAL_FILE);
-  const part = parts.at(-1)!;
+  const { part, isWhole } = lastRunOf(parts);
   const folder = RunFolder.create(run.folder, { replace: run.replace });
   try {
     folder.write(JOURNAL_FILE, run.journal);
     const why = whyNotRepeated(part);
     const summary = (why === '' ? writeReports : writeFromRecord)(part, run.name, folder);
     const warnings = why === '' ? [] : [fromRecordText(why, historyOf(part)).slice(0, -1)];
-    if (parts.length > 1)
+    warnings.push(...(run.warnings ?? []));
+    const others = part.sessions.size - (run.notebooks ?? part.sessions.size);
+    if (others > 0)
+      warnings.push(
+        `the reports include ${counted(others, 'other notebook')} of this site. Replay on a new site to measure the trace alone`,
+      );
+    if (!isWhole)
       warnings.push(`the gateway was started ${parts.length} times: reports tell the last part`);
     folder.finish({
       ...run.provenance,
