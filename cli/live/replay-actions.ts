@@ -9,7 +9,7 @@ import { AdminClient } from '../../live/client/admin-client.ts';
 import { type KernelListener, RemoteKernel } from '../../live/client/remote-kernel.ts';
 import { WorkloadClock } from '../../live/client/replay/clock.ts';
 import type { WriteRun } from '../../live/client/replay/conclude.ts';
-import { checkFits, playedSessions } from '../../live/client/replay/plan.ts';
+import { checkFits, planTensors, playedSessions } from '../../live/client/replay/plan.ts';
 import { Progress } from '../../live/client/replay/progress.ts';
 import { Reporter } from '../../live/client/replay/reporter.ts';
 import { type PlayedSession, playSession } from '../../live/client/replay/session-player.ts';
@@ -48,6 +48,9 @@ interface Played {
   readonly reporter: Reporter;
   /** aborted, with an NbosError as the reason, when the workload is stopped early */
   readonly stop: AbortController;
+  /** Prints a warning once, and adds it to `warnings`. */
+  readonly warn: (text: string) => void;
+  readonly warnings: ReadonlySet<string>;
 }
 
 /**
@@ -62,8 +65,17 @@ export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise
   const gpusPerHost = Math.max(0, ...status.hosts.map(({ gpus }) => gpus));
   const trace = await loadedTrace(given, gpusPerHost);
   const max = numberOf(given, 'most-sessions') ?? Number.POSITIVE_INFINITY;
-  const sessions = playedSessions(trace, max);
+  const sizesMb = status.hosts.flatMap(({ gpuMemory = [] }) => gpuMemory.map((gpu) => gpu.totalMb));
+  const modelGb = numberOf(given, 'model-gb');
+  const memory = planTensors(trace, max, Math.max(0, ...sizesMb), modelGb && 1000 * modelGb);
+  const sessions = playedSessions(trace, max, memory.tensorsMb);
   checkFits(sessions, gpusPerHost);
+  const warnings = new Set<string>();
+  const warn = (text: string): void => {
+    if (!warnings.has(text)) printNote(given, `warning: ${text}`);
+    warnings.add(text);
+  };
+  memory.warnings.forEach(warn);
   const clock = new WorkloadClock(speedOf(given));
   const progress = new Progress(sessions, trace.endMs, clock);
   const stop = new AbortController();
@@ -71,12 +83,27 @@ export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise
   const name = textOf(given, 'as') ?? nameFrom(out);
   const about = { client, name, trace: trace.name, clock, progress, onStop };
   const reporter = new Reporter(about);
-  const played: Played = { trace, sessions, client, clock, progress, reporter, stop };
+  const played: Played = {
+    trace,
+    sessions,
+    client,
+    clock,
+    progress,
+    reporter,
+    stop,
+    warn,
+    warnings,
+  };
   const orders = await reporter.register();
   let outcome: PlayerReport['outcome'];
   try {
     if (sessions.length === trace.sessions.count && orders.system !== undefined)
-      progress.simulated = await simulatedUsage(trace, orders.system, progress.endMs);
+      progress.simulated = await simulatedUsage(
+        trace,
+        memory.tensorsMb,
+        { ...orders.system, hosts: status.hosts },
+        progress.endMs,
+      );
     reporter.follow(orders);
     outcome = {
       state: 'done',
@@ -116,12 +143,14 @@ async function playAndWrite(
     replace: isSet(given, 'replace'),
     journal: partsSince(await client.journal(), began),
     name: trace.name,
+    warnings: [...played.warnings],
+    notebooks: sessions.length,
     provenance: {
       source: { ...source, ...speeds, sessions: sessions.length, traceHash: trace.hash },
-      replay: { ...counts, seconds },
+      replay: { ...counts, seconds, modelGb: numberOf(given, 'model-gb') },
     },
   });
-  for (const warning of warnings) printNote(given, `warning: ${warning}`);
+  warnings.forEach(played.warn);
   const compared = isSet(given, 'compare') ? await comparison(out, warnings) : undefined;
   printResult(
     given,
@@ -221,7 +250,11 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
     replyTimeoutMs: REPLY_TIMEOUT_MS,
     open: async (session: PlayedSession, listener: KernelListener) => {
       const path = `replay/${reporter.name}/${session.id}.ipynb`;
-      const env = { KERNEL_GPUS: String(session.gpus), JPY_SESSION_NAME: path };
+      const env = {
+        KERNEL_GPUS: String(session.gpus),
+        KERNEL_REPLAYED_USER: session.user,
+        JPY_SESSION_NAME: path,
+      };
       try {
         const kernel = await RemoteKernel.create(client, { spec: '', env, path, ...listener });
         progress.opened(session, kernel.id);
@@ -235,6 +268,7 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
       cells[outcome]++;
       bar.update(cells.ok + cells.error + cells.lost, cells.total);
     },
+    onWarning: played.warn,
     onNote: (text: string) => printNote(given, `note: ${text}`),
   };
   try {

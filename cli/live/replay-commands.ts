@@ -13,6 +13,11 @@ export function addReplay(program: Program, writeRun: WriteRun): void {
       gateway: word('URL of the gateway (default: as for every command)'),
       speed: amount('speed', 0.001, 'how many times faster than the trace (default 60)'),
       'most-sessions': count('most-sessions', 1, 'play only the first N sessions'),
+      'model-gb': amount(
+        'model-gb',
+        0.001,
+        "GB that every notebook allocates on a real GPU (default: the trace's gpu_memory_mb)",
+      ),
       limit: duration('limit', 'stop after this much real time'),
       as: word('name of the workload (default: the last part of --out)'),
       out: word('output folder for the run'),

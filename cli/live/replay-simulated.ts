@@ -1,5 +1,6 @@
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
-import type { PartialConfig } from '../../core/config/options.ts';
+import { hostTypesOf } from '../../core/config/config.ts';
+import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { vector } from '../../core/state/resources.ts';
 import {
   FIDELITY_HEADS,
@@ -7,12 +8,15 @@ import {
   fidelityRows,
   fidelityWords,
 } from '../../experiments/fidelity/fidelity.ts';
+import { withFittingReplicas } from '../../experiments/fidelity/recorded-site.ts';
+import type { HostStatus } from '../../live/api/admin-types.ts';
 import {
   CHART_COLUMNS,
   type Comparison,
   type PlayerOrders,
 } from '../../live/api/workload-types.ts';
 import { Usage } from '../../live/client/replay/gpus-in-use.ts';
+import { CONTEXT_MB } from '../../live/client/replay/plan.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -24,31 +28,40 @@ const TIMEOUT_MS = 10_000;
 const SEEDS = 5;
 
 /**
- * Simulates the trace with the live system's policy and options. Returns the number of busy GPUs in
- * each of CHART_COLUMNS time slices up to `endMs`, or an empty array on timeout.
+ * Simulates the trace with the live system's policy and options. Returns the GPUs of running cells
+ * in each of CHART_COLUMNS time slices up to `endMs`, or an empty array on timeout. As in the live
+ * chart, a shared GPU counts once for each cell.
  */
 export async function simulatedUsage(
   original: Trace,
-  system: NonNullable<PlayerOrders['system']>,
+  tensorsMb: readonly number[],
+  system: NonNullable<PlayerOrders['system']> & { hosts: readonly HostStatus[] },
   endMs: number,
 ): Promise<number[]> {
   const { policy } = await resolvePolicy(system.policy);
   const given = system.config as PartialConfig;
-  const config = configFor(policy, given, { loop: 'closed', untilMs: 0 });
+  const site = withFittingReplicas(siteOf(configFor(policy, given), system.hosts), original);
+  const config = configFor(policy, given, site, { loop: 'closed', untilMs: 0 });
   // Set the trace's CPU and memory needs to 0, because the live replay requests only GPUs too.
   const shapes = original.shapes.map(({ gpuMillis }) => vector(0, 0, gpuMillis, 0));
-  const trace = { ...original, shapes };
+  const sessions = {
+    ...original.sessions,
+    gpuMemoryMb: tensorsMb.map((mb) => mb && mb + CONTEXT_MB),
+  };
+  // Replayed cells sleep, so they do not slow each other.
+  const cells = { ...original.cells, utilizationPct: new Uint8Array(original.cells.count) };
+  const trace = { ...original, shapes, sessions, cells };
   const usage = new Usage(endMs, CHART_COLUMNS);
-  let totals: Engine['core']['state']['totals'] | undefined;
+  let state: Engine['core']['state'] | undefined;
   const engine = new Engine(
     ...([trace, policy, config] as const),
     {
       before: () => undefined,
-      after: ({ at }) => usage.set(at, (totals?.boundGpuMillis ?? 0) / 1000),
+      after: ({ at }) => usage.set(at, state === undefined ? 0 : runningGpus(state)),
     },
     { endsWithUsers: true },
   );
-  ({ totals } = engine.core.state);
+  ({ state } = engine.core);
   const late = performance.now() + TIMEOUT_MS;
   while (engine.advance(SLICE, endMs)) {
     if (performance.now() > late || interruption.signal.aborted) return [];
@@ -58,10 +71,32 @@ export async function simulatedUsage(
   return usage.values();
 }
 
+function runningGpus({ sharesGpus, totals, executions }: Engine['core']['state']): number {
+  if (!sharesGpus) return totals.boundGpuMillis / 1000;
+  const running = executions.slots.filter(({ state }) => state === 'running');
+  return running.reduce((sum, { need }) => sum + need.gpuMillis, 0) / 1000;
+}
+
+/** Options for the hosts that are up. A site's own options say only how many may join. */
+function siteOf(config: Config, all: readonly HostStatus[]): PartialConfig {
+  const hosts = all.filter(({ up }) => up);
+  const canShare = hosts.some(({ gpuMemory }) => gpuMemory?.some(({ whyWhole }) => !whyWhole));
+  const sharing: PartialConfig = canShare ? {} : { gpuSharing: 'none' };
+  if (!config.fixed || config.hostTypes.length > 0 || hosts.length === 0) return sharing;
+  const hostTypes = hosts.map(({ id, gpus, gpuMemory }) => ({
+    ...hostTypesOf({ ...config, gpusPerHost: gpus, hosts: 1 })[0]!,
+    name: id,
+    gpuSizesMb: gpuMemory?.slice(0, gpus).map(({ totalMb }) => totalMb),
+  }));
+  const replicas = Math.min(config.replicas, hosts.length);
+  return { ...sharing, hostTypes, hosts: hosts.length, replicas };
+}
+
 /** The result of `nbos fidelity` for a run, as a table and as text that starts with `warnings`. */
 export async function comparison(folder: string, warnings: readonly string[]): Promise<Comparison> {
   const fidelity = await fidelityOf(folder, { seeds: SEEDS, signal: interruption.signal });
   const { headlines } = fidelity;
-  const words = [...warnings.map((each) => `Note: ${each}.`), fidelityWords(headlines)].join(' ');
+  const notes = [...warnings, ...fidelity.warnings].map((each) => `Note: ${each}.`);
+  const words = [...notes, fidelityWords(headlines)].join(' ');
   return { words, heads: FIDELITY_HEADS, rows: fidelityRows(headlines) };
 }

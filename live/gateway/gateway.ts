@@ -10,6 +10,7 @@ import { inBackground } from '../async/background.ts';
 import { problemsReader } from '../files/problems-file.ts';
 import { refusalOf } from '../keys/key-proof.ts';
 import { AllowList, keyPair, revoke, revokedKeys } from '../keys/keys.ts';
+import { scheduledUser } from '../log/entries.ts';
 import { consistentLimits } from '../options.ts';
 import { endpointOf } from '../wire/addresses.ts';
 import { AgentLinks } from '../wire/agent-links.ts';
@@ -622,9 +623,10 @@ function recordingOf(
       cellLog(table, hosts, log),
     ],
     named: ({ id, session, meta }) => {
-      const { userId, path, name } = meta;
-      journal.session({ t: 'session', session, kernel: id, user: userId, path, name });
-      record.named(session, id, userId);
+      const { path, name } = meta;
+      const user = scheduledUser(meta);
+      journal.session({ t: 'session', session, kernel: id, user, path, name });
+      record.named(session, id, user);
     },
     writeRun: () =>
       record

@@ -46,6 +46,8 @@ export interface KernelMeta {
   /** command line that starts the kernel process, with Jupyter's {connection_file} placeholder */
   argv: readonly string[];
   userId: string;
+  /** In an administrator's replay of a trace: the user of the trace whom the kernel stands for. */
+  replayedUser?: string;
   /**
    * Path of the notebook, from POST /api/sessions or a KERNEL_* variable. An ANNOTATE entry may
    * change the path.
@@ -534,4 +536,9 @@ export interface Blob {
   mac: string;
   /** The content in base64. Absent if the blob is stored in a file. */
   inline?: string;
+}
+
+/** The name under which a kernel takes turns and appears in reports. No real name has a slash. */
+export function scheduledUser({ userId, replayedUser }: KernelMeta): string {
+  return replayedUser === undefined ? userId : `${userId}/${replayedUser}`;
 }

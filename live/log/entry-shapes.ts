@@ -77,6 +77,7 @@ const META: Shape = {
   language: isText,
   argv: (argv) => areAll(argv, isText),
   userId: isText,
+  replayedUser: optional(isText),
   path: isText,
   name: isText,
   sessionType: isText,

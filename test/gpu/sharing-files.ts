@@ -19,8 +19,11 @@ export const SHARING_FILES = [
 /** It fills a GPU with real tensors, and so runs on a small one. */
 export const TUTORIAL_FILE = 'gpu/tutorial.gpu';
 
+/** Its tensors are real too. */
+export const REPLAY_FILE = 'gpu/replay.gpu';
+
 export const OTHER_FILES = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: true })
   .map(String)
   .filter((path) => path.endsWith('.gpu.test.ts'))
   .map((path) => path.replace('.test.ts', ''))
-  .filter((name) => ![GATE_FILE, TUTORIAL_FILE, ...SHARING_FILES].includes(name));
+  .filter((name) => ![GATE_FILE, TUTORIAL_FILE, REPLAY_FILE, ...SHARING_FILES].includes(name));

@@ -21,7 +21,7 @@ export function GpuChart({ live, simulated, endMs }: Workload) {
     <div class="moments">
       <b>GPUs</b>
       <svg class="gpu-chart" viewBox={`0 0 ${CHART_COLUMNS} 42`} preserveAspectRatio="none">
-        <title>{`GPUs in use, live and simulated, up to ${max}`}</title>
+        <title>{`GPUs in use, live and simulated, up to ${max}. A shared GPU counts once for each cell.`}</title>
         <polyline class="simulated" points={line(simulated)} />
         <polyline points={line(live)} />
       </svg>

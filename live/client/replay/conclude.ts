@@ -8,6 +8,10 @@ export interface LiveRun {
   journal: string;
   /** name of the workload */
   name: string;
+  /** warnings from playing the workload, to be stored with the results */
+  warnings: readonly string[];
+  /** the number of notebooks that were played */
+  notebooks: number;
   /** fields to add to run.json that describe how to repeat the run */
   provenance: Readonly<Record<string, unknown>>;
 }

@@ -5,6 +5,7 @@ import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import { hasKind, withoutSender } from '../../jupyter/notes.ts';
 import type { KernelListener } from '../remote-kernel.ts';
+import { cellCode, WHY_NO_MEMORY } from './cell-code.ts';
 import type { WorkloadClock } from './clock.ts';
 
 /** One cell of a trace to replay. Durations are in ms of trace time, not real time. */
@@ -22,6 +23,10 @@ export interface PlayedCell {
 /** One user's notebook session from a trace: when it opens, and which cells it runs. */
 export interface PlayedSession {
   readonly id: string;
+  /** the session's user in the trace, or else its id */
+  readonly user: string;
+  /** the MB that its cells allocate on each of their GPUs; 0 for none */
+  readonly tensorMb: number;
   readonly openAtMs: number;
   readonly cells: readonly PlayedCell[];
   /** trace time from the reply to the session's last cell until the session closes */
@@ -47,12 +52,14 @@ export interface Player {
   open(session: PlayedSession, listener: KernelListener): Promise<PlayedKernel>;
   /** aborts all sessions, on Ctrl-C, a stop request or the replay's time limit */
   readonly signal: AbortSignal;
-  /** how long a reply may take beyond the cell's duration, in real ms */
+  /** how long a reply may take beyond the cell's duration or its last notice, in real ms */
   readonly replyTimeoutMs: number;
   onCell(outcome: 'ok' | 'error' | 'lost'): void;
   /** Called when a session's state changes. `reason` says why the cell waits, if that is known. */
   onState(session: PlayedSession, state: UserState, cell?: PlayedCell, reason?: string): void;
   onNote(text: string): void;
+  /** Called with what a reader of the results must know. The same text may come many times. */
+  onWarning(text: string): void;
 }
 
 /** Plays one user's session: opens it, alternates think times and cells, and closes it. */
@@ -93,45 +100,44 @@ export async function playSession(session: PlayedSession, player: Player): Promi
   }
 }
 
-/** Python code of a replayed cell: sleeps for the cell's duration, then sets one variable. */
-export function cellCode(index: number, realMs: number): string {
-  const seconds = (realMs / 1000).toFixed(3);
-  return `import time\ntime.sleep(${seconds})\ncells_run = ${index + 1}\n`;
-}
-
 type Heard = Parameters<KernelListener['onMessage']>;
 
 async function runCell(
   { kernel, heard }: { kernel: PlayedKernel; heard: EventEmitter },
   session: PlayedSession,
   cell: PlayedCell,
-  { signal, replyTimeoutMs, clock, onState }: Player,
+  { signal, replyTimeoutMs, clock, onState, onWarning }: Player,
 ): Promise<'ok' | 'error' | 'lost'> {
   const header = newHeader('execute_request', kernel.session);
   // The duration is fixed now: a later change of speed does not affect a running cell.
   const realMs = cell.durationMs / clock.speed;
+  const tensorMb = cell.gpus > 0 ? session.tensorMb : 0;
   const content = {
-    code: cellCode(cell.index, realMs),
+    code: cellCode(cell, realMs, tensorMb),
     silent: false,
     store_history: true,
-    user_expressions: {},
+    user_expressions: tensorMb > 0 ? { why: WHY_NO_MEMORY } : {},
     allow_stdin: false,
     stop_on_error: false,
   };
-  const metadata = { nbos: { gpus: cell.gpus, notices: true } };
+  const metadata = { nbos: { gpus: cell.gpus, sharesGpu: true, notices: true } };
   const ended = new AbortController();
   const end = (): void => ended.abort();
   const late = setTimeout(end, realMs + replyTimeoutMs);
   signal.addEventListener('abort', end);
+  let hasStarted = false;
   try {
     const messages = on(heard, 'message', { signal: ended.signal }) as AsyncIterable<Heard>;
     kernel.send('shell', messageOf({ header, metadata, content }));
     for await (const [channel, message, { msg_type }] of messages) {
       if (parseHeader(message.parent)?.msg_id !== header.msg_id) continue;
-      if (msg_type === 'execute_input') onState(session, 'running', cell);
+      late.refresh();
+      hasStarted ||= msg_type === 'execute_input';
+      const isResumed = hasStarted && hasKind(message.metadata, 'over');
+      if (msg_type === 'execute_input' || isResumed) onState(session, 'running', cell);
       const reason = channel === 'iopub' ? waitReason(message) : '';
       if (reason !== '') onState(session, 'waiting', cell, reason);
-      if (channel === 'shell' && msg_type === 'execute_reply') return outcomeOf(message);
+      if (channel === 'shell' && msg_type === 'execute_reply') return outcomeOf(message, onWarning);
     }
   } catch (error) {
     if (!ended.signal.aborted) throw error;
@@ -142,8 +148,22 @@ async function runCell(
   return 'lost';
 }
 
-function outcomeOf(reply: JupyterMessage): 'ok' | 'error' {
-  return parseObject(reply.content)?.['status'] === 'ok' ? 'ok' : 'error';
+interface Reply {
+  status?: string;
+  ename?: string;
+  user_expressions?: { why?: { data?: Record<string, string> } };
+}
+
+function outcomeOf(reply: JupyterMessage, warn: Player['onWarning']): 'ok' | 'error' {
+  const { status, ename, user_expressions: values }: Reply = parseObject(reply.content) ?? {};
+  // The kernel sends a string in quotes.
+  const why = values?.why?.data?.['text/plain']?.slice(1, -1);
+  if (why)
+    warn(
+      `cells allocated no GPU memory, because ${why}. Install its CUDA build for the default kernel`,
+    );
+  if (ename) warn(`cells failed with ${ename}`);
+  return status === 'ok' ? 'ok' : 'error';
 }
 
 /** The first line of the gateway's notice that a cell waits. Returns '' for any other message. */

@@ -367,6 +367,8 @@ export class Kernels implements KernelService {
     const isKnown = table.get(wished) !== undefined || table.wasRemoved(wished);
     const isFree = KERNEL_ID.test(wished) && !isKnown;
     const isPooled = (this.#options.isPooled && name === usual) || found.environment?.prewarm;
+    // Anybody else could take more turns by posing as several users.
+    const replayedUser = user.admin ? env['KERNEL_REPLAYED_USER'] : undefined;
     return {
       kernel: request.kernel ?? (isFree ? wished : randomUUID()),
       spec: name,
@@ -375,6 +377,7 @@ export class Kernels implements KernelService {
       language: typeof language === 'string' ? language : '',
       argv: Array.isArray(argv) ? (argv as string[]) : [],
       userId: user.id,
+      ...(replayedUser && { replayedUser }),
       path: request.path,
       name: request.name,
       sessionType: request.type,

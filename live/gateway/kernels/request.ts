@@ -69,9 +69,13 @@ export function fairShareFieldsOf(submit: SubmitEntry): { background?: true; isJ
   };
 }
 
-/** Whether the user has asked that the cell shares no GPU. An explicit fraction always shares. */
+/**
+ * Whether the user has asked that the cell shares no GPU. An explicit fraction always shares, and so
+ * does one GPU with `sharesGpu` in the metadata, as replayed cells ask for.
+ */
 export function wantsWholeGpus({ wholeGpus }: KernelMeta, submit: SubmitEntry): boolean {
   const { gpus = 0 } = hintsOf(submit);
+  if (gpus === 1 && jobSharingOf(submit) !== undefined) return false;
   return gpus >= 1 || (gpus === 0 && wholeGpus === true);
 }
 

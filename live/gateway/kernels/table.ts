@@ -1,4 +1,5 @@
 import { derivedId } from '../../log/derived-id.ts';
+import { scheduledUser } from '../../log/entries.ts';
 import type { LiveKernel } from './kernel.ts';
 
 const REMOVED_KEPT = 100_000;
@@ -74,8 +75,8 @@ export class KernelTable {
 
   /** The number by which the scheduling policy knows the session's user. */
   userNumberOf(session: number): number | undefined {
-    const user = this.#bySession.get(session)?.meta.userId;
-    return user === undefined ? undefined : this.numberOfUser(user);
+    const meta = this.#bySession.get(session)?.meta;
+    return meta && this.numberOfUser(scheduledUser(meta));
   }
 
   numberOfUser(user: string): number {

@@ -105,4 +105,20 @@ testWithPart(
   },
 );
 
+testWithPart(test, missingKernel, 'only an admin can take turns as users of a trace', async () => {
+  const system = await System.up([...NO_POOL, '--hosts', '1', '--trust-users']);
+  try {
+    const ann = await system.json<{ token: string }>('/nbos/tokens', post({ name: 'ann' }));
+    for (const { token } of [ann, system]) {
+      const request = post({ env: { KERNEL_REPLAYED_USER: 'cy' } });
+      const headers = { authorization: `token ${token}` };
+      assert.is((await fetch(`${system.url}/api/kernels`, { ...request, headers })).status, 201);
+    }
+    const journal = await (await system.fetch('/nbos/journal')).text();
+    assert.equal([...new Set(journal.match(/(?<="user":")[^"]+/g))], ['ann', 'admin/cy']);
+  } finally {
+    assert.equal(await system.stop(), []);
+  }
+});
+
 test.run();

@@ -56,7 +56,7 @@ test('a stop ends every wait, during a pause too', async () => {
 const cell = { index: 0, thinkMs: 0, durationMs: 0, gpus: 2 };
 
 function sessionNamed(id: string): PlayedSession {
-  return { id, openAtMs: 0, cells: [cell], closeAfterMs: 0, gpus: 2 };
+  return { user: 'ann', tensorMb: 0, id, openAtMs: 0, cells: [cell], closeAfterMs: 0, gpus: 2 };
 }
 
 test('rows and GPUs are drawn by the time of the workload, with room for a late end', () => {

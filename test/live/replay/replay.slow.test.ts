@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -6,10 +7,10 @@ import { partsSince } from '../../../cli/live/replay-actions.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { POLICIES } from '../../../core/policies/index.ts';
 import type { KernelListener } from '../../../live/client/remote-kernel.ts';
+import { cellCode } from '../../../live/client/replay/cell-code.ts';
 import { WorkloadClock } from '../../../live/client/replay/clock.ts';
-import { checkFits, playedSessions } from '../../../live/client/replay/plan.ts';
+import { checkFits, planTensors, playedSessions } from '../../../live/client/replay/plan.ts';
 import {
-  cellCode,
   type PlayedKernel,
   type PlayedSession,
   playSession,
@@ -45,6 +46,8 @@ test('users think as long as in the trace', () => {
   assert.equal(sessions, [
     {
       id: 'a',
+      user: 'a',
+      tensorMb: 0,
       openAtMs: 1_000,
       cells: [
         { index: 0, thinkMs: 1_000, durationMs: 3_000, gpus: 2 },
@@ -53,7 +56,7 @@ test('users think as long as in the trace', () => {
       closeAfterMs: 10_000,
       gpus: 2,
     },
-    { id: 'b', openAtMs: 5_000, cells: [], closeAfterMs: 1_000, gpus: 4 },
+    { id: 'b', user: 'b', tensorMb: 0, openAtMs: 5_000, cells: [], closeAfterMs: 1_000, gpus: 4 },
   ]);
   assert.is(playedSessions(smallTrace(), 1).length, 1);
   checkFits(sessions, 4);
@@ -63,8 +66,28 @@ test('users think as long as in the trace', () => {
   );
 });
 
-test('a cell sleeps for its time', () => {
-  assert.match(cellCode(3, 1_250), 'time.sleep(1.250)');
+test('a cell sleeps for its time, also without PyTorch', () => {
+  const code = `import time; slept = []; time.sleep = slept.append
+${cellCode({ index: 3, gpus: 2 }, 1_250, 100)}
+print(round(sum(slept), 3), cells_run, why_no_memory)`;
+  // These flags hide installed packages.
+  const printed = execFileSync('python3', ['-ISc', code], { encoding: 'utf8' });
+  assert.is(printed, '1.25 4 PyTorch cannot be imported\n');
+});
+
+test("tensors have the trace's size, and warnings name each exception", () => {
+  const builder = new TraceBuilder();
+  for (const [at, gpuMemoryMb] of [3_000, undefined, 80_000].entries())
+    builder.addSession({ id: `s${at}`, startMs: 0, endMs: 1, shape: shape(1), gpuMemoryMb });
+  const trace = builder.build({ name: 'sized', source: 'test' });
+  const { tensorsMb, warnings } = planTensors(trace, 3, 10_000);
+  assert.equal(tensorsMb, [2_500, 0, 8_500]);
+  assert.match(warnings.join(), /no GPU memory for 1 session.*1 session is cut to 8500 MB/);
+  assert.equal(planTensors(trace, 2, 10_000, 5_000), { tensorsMb: [5_000, 5_000], warnings: [] });
+  assert.equal(planTensors(trace, 1, 0), {
+    tensorsMb: [0],
+    warnings: ['no host reports a real GPU, so cells allocate no GPU memory'],
+  });
 });
 
 test('of a journal only what ran during the replay is kept', () => {
@@ -112,6 +135,7 @@ async function played(
     replyTimeoutMs: 30,
     open: (_, listener) => Promise.resolve(kernelFor(listener)),
     onCell: (outcome) => seen.outcomes.push(outcome),
+    onWarning: (text) => seen.notes.push(text),
     onNote: (text) => seen.notes.push(text),
   });
   return seen;
@@ -158,6 +182,16 @@ test('a cell waits only under a notice of that kind, whatever its text', async (
     seen.states.filter((state) => /^waiting 0 /.test(state)),
     ['waiting 0 retrying after 5 s.'],
   );
+});
+
+test('a cell that could not allocate causes a warning', async () => {
+  const seen = await played({ ...SESSION, tensorMb: 100 }, (kernel, parent) => {
+    const header = newHeader('execute_reply', 'k');
+    const why = { data: { 'text/plain': "'PyTorch finds no GPU'" } };
+    const content = { status: 'ok', user_expressions: { why } };
+    kernel.onMessage('shell', messageOf({ header, parent, content }), header);
+  });
+  assert.match(seen.notes[0]!, 'no GPU memory, because PyTorch finds no GPU.');
 });
 
 const newHeaderBytes = (): Uint8Array =>
