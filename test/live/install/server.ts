@@ -56,6 +56,8 @@ interface ServerShape extends MachineShape {
   gpus: number;
   /** Leaves /opt/lab for the test to make. */
   lacksPython?: boolean;
+  /** Has no C compiler, like a minimal server. */
+  lacksCompiler?: boolean;
   /** A directory of this machine, which the server gets as /mnt. */
   mounted?: string;
   /** The host name; by default `gpu`. */
@@ -122,6 +124,7 @@ export class Server {
       for each in /sys/fs/cgroup/{${controllers}}; do
         if mountpoint -q $each; then mount -o remount,bind,rw $each; fi
       done
+      ${shape.lacksCompiler ? 'rm -f /usr/{,local/}bin/{cc,c++,*gcc*,*g++*,clang*}' : ''}
       echo '127.0.0.1 localhost gpu gpu.example.org' >/etc/hosts
       echo 'DefaultEnvironment=${this.#variables.join(' ')}' >>/etc/systemd/system.conf`;
     const shown = [

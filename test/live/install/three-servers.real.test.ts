@@ -1,15 +1,22 @@
 // time-limit: 2400 s
 
+import { spawnSync } from 'node:child_process';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { SystemStatus } from '../../../live/api/admin-types.ts';
 import { testWithPart } from '../../skip.ts';
+import { missingChromium } from '../../support/chromium.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { missingEngines } from '../container/engines.ts';
 import { eventually } from '../wire/eventually.ts';
 import { Department } from './department.ts';
+import { Monitoring } from './monitoring.ts';
+import { replayFromPage } from './page-replay.ts';
 import { missingServer, type Person, Server, SHARE_FILES } from './server.ts';
 
+const missingPrometheus = spawnSync('prometheus', ['--version']).error
+  ? 'there is no prometheus (Debian: prometheus)'
+  : '';
 const WAIT_MS = 200_000;
 const OPEN_PORTS = "ss -Hltn | awk '$4 !~ /^127/ { print $4 }' | sort | xargs";
 const DOWNLOAD = `import pathlib; x = bytes(5_000_000)
@@ -48,6 +55,8 @@ async function grow(first: Server, others: Record<'gpu2' | 'gpu3', Server>): Pro
     'sudo nbos install --docker --url https://gpu.example.org:8443',
   );
   assert.match(installed, /Kernels cannot reach each other.*the internet/s);
+  assert.match(installed, 'C compiler');
+  const monitoring = await Monitoring.start(first);
   const [ann, bob] = (await first.addPeople('ann bob')) as [Person, Person];
   await first.cell(ann, DOWNLOAD);
   await checkWorkplace(first, ann);
@@ -70,6 +79,16 @@ async function grow(first: Server, others: Record<'gpu2' | 'gpu3', Server>): Pro
   await first.run('touch /home/bob/enough');
   assert.match(await training, /^training\nfinished$/m);
 
+  await replayFromPage(first);
+  await monitoring.checkPanels();
+  await monitoring.hasSeen('count(count by (host, gpu) (nbos_gpu_memory_bytes)) == 6');
+  await monitoring.hasSeen('nbos_user_gpu_memory_bytes{user="bob"} > 0');
+  // Alerts about disks and load depend on the machine that runs the test.
+  assert.equal(
+    (await monitoring.firedAlerts()).filter((name) => !/Disk|LoopLate/.test(name)),
+    [],
+  );
+
   const annsKernel = async () =>
     (await statusOf(first)).kernels.find(({ path }) => path === 'ann/a.ipynb')!;
   // Only gpu3 has three GPUs, so the notebook loses the host of its last cell at least once.
@@ -83,8 +102,10 @@ async function grow(first: Server, others: Record<'gpu2' | 'gpu3', Server>): Pro
     await first.until(`nbos hosts | grep "${id} *down"`);
     assert.match(await first.cell(bob, 'print(6 * 7)', `without-${id}`), /^42$/m);
     assert.match(await first.cell(ann, RECALL), '5000000 42');
+    await monitoring.hasSeen(`ALERTS{alertname="NbosHostLost",host="${id}"}`);
     await server.run('ip link set lab up');
     await first.until(`nbos hosts | grep "${id} *up"`);
+    await monitoring.checkLogOf(id, server);
   }
   await liveASemester(new Department(first, others, ann));
 }
@@ -112,10 +133,10 @@ async function liveASemester(department: Department): Promise<void> {
 
 testWithPart(
   test,
-  missingServer || missingEngines,
-  'a Docker site grows to three unequal servers during a training, and lives a semester',
+  missingServer || missingEngines || missingChromium || missingPrometheus,
+  'a Docker site grows to three unequal servers during a training, is monitored, replays a trace, and lives a semester',
   () => {
-    const shape = { hasDocker: true, mounted: scratchFolder() };
+    const shape = { hasDocker: true, lacksCompiler: true, mounted: scratchFolder() };
     return Server.use({ ...shape, gpus: 1 }, (first) =>
       Server.use({ ...shape, name: 'gpu2', gpus: 2, gpuMb: 4_096 }, (gpu2) =>
         Server.use({ ...shape, name: 'gpu3', gpus: 3, gpuMb: 16_384 }, (gpu3) =>
