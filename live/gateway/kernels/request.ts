@@ -70,7 +70,7 @@ export function fairShareFieldsOf(submit: SubmitEntry): { background?: true; isJ
 }
 
 /**
- * Whether the user has asked that the cell shares no GPU. An explicit fraction always shares, and so
+ * Whether the user has asked that the cell shares no GPU. An explicit fraction always shares. So
  * does one GPU with `sharesGpu` in the metadata, as replayed cells ask for.
  */
 export function wantsWholeGpus({ wholeGpus }: KernelMeta, submit: SubmitEntry): boolean {
