@@ -1,5 +1,5 @@
 import { existsSync, readlinkSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import { freemem } from 'node:os';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
@@ -84,6 +84,7 @@ export class HostGpuAccess implements GpuAccess {
   /** Whether the driver has ever listed a process without its memory. */
   #hidesMemory = false;
   #listsOwnPids: Promise<boolean> | undefined;
+  #hasSeenEngine = false;
   #reason: string;
   /** Whether changing a container's cgroup has ever succeeded on this host. */
   #proven = false;
@@ -240,6 +241,7 @@ export class HostGpuAccess implements GpuAccess {
     this.#hidesMemory ||= programs.some(([, , mb]) => mb?.includes('N/A'));
     const canDetect =
       !this.#hidesMemory && this.#nodes.length > 0 && !(await this.#hasForeignPids());
+    const seesKernels = await this.#seesKernels();
     const trees = canDetect && programs.length > 0 ? await this.#processesOf(containers) : [];
     return this.uuids.map((uuid) => {
       const [, listedFree, mode = ''] = gpus.find(([each]) => each === uuid) ?? [];
@@ -256,6 +258,7 @@ export class HostGpuAccess implements GpuAccess {
       }
       return {
         heldMb: canDetect && Number(free) >= 0 ? heldMb : undefined,
+        ...(!seesKernels && { whyUnmetered: UNSEEN }),
         foreignMb: outsiders.reduce((sum, { mb }) => sum + mb, 0),
         outsiders: outsiders.sort((a, b) => b.mb - a.mb),
         freeMb: Number(free) || 0,
@@ -294,11 +297,22 @@ export class HostGpuAccess implements GpuAccess {
   }
 
   /**
-   * Whether the driver reports pids from another namespace than the agent's. Such pids are
-   * unusable, because one could equal a kernel's pid by chance.
+   * False if the container engine runs outside the agent's pid namespace, as in a Swarm. Only a
+   * positive answer is remembered, because an engine in the agent's pod may start later.
+   */
+  async #seesKernels(): Promise<boolean> {
+    if (!this.isContained || this.seesForeignProcesses) return true;
+    this.#hasSeenEngine ||= await seesEngine(this.#files);
+    return this.#hasSeenEngine;
+  }
+
+  /**
+   * Whether the driver or the engine reports pids from another namespace than the agent's. Such
+   * pids are unusable, because two different processes could have the same pid by chance.
    */
   async #hasForeignPids(): Promise<boolean> {
     if (this.seesForeignProcesses) return false;
+    if (!(await this.#seesKernels())) return true;
     this.#listsOwnPids ??= listsOwnPids(this.#inventory.gpus, this.#nvidia);
     return !(await this.#listsOwnPids);
   }
@@ -426,6 +440,15 @@ function seesAllProcesses({ proc }: KernelFiles): boolean {
   } catch {
     return false;
   }
+}
+
+async function seesEngine({ proc }: KernelFiles): Promise<boolean> {
+  const pids = (await readdir(proc).catch(() => [])).filter((name) => /^\d+$/.test(name));
+  for (const pid of pids) {
+    const name = await readFile(join(proc, pid, 'comm'), 'utf8').catch(() => '');
+    if (name.startsWith('dockerd')) return true;
+  }
+  return false;
 }
 
 function gone({ id }: GpuUser): NbosError {

@@ -177,6 +177,8 @@ test("in another pid namespace, an older driver's pids count only if it lists a 
     rmSync(file('proc/self/ns/pid'));
     symlinkSync('pid:[4026532000]', file('proc/self/ns/pid'));
     assert.not(access.seesForeignProcesses);
+    mkdirSync(file('proc/7'));
+    writeFileSync(file('proc/7/comm'), 'dockerd\n');
     writeFileSync(file('programs'), '41, GPU-bb\n');
     if (probe)
       writeFileSync(file('python'), `#!/bin/sh\ncd ${file('')}\n${probe}`, { mode: 0o755 });
@@ -188,6 +190,20 @@ test("in another pid namespace, an older driver's pids count only if it lists a 
   assert.equal(await used('580.105.08', 'echo 7, GPU-aa >>programs; echo 7; cat'), [1]);
   for (const probe of ['echo 9007, GPU-aa >>programs; echo 7; cat', 'echo 41; cat', 'exit 1', ''])
     assert.equal(await used('580.105.08', probe), [], probe);
+});
+
+test("an agent outside its engine's pid namespace matches no pids, and says why", async () => {
+  const { access, file } = twoGpus();
+  rmSync(file('proc/self/ns/pid'));
+  symlinkSync('pid:[4026532000]', file('proc/self/ns/pid'));
+  writeFileSync(file('programs'), '41, GPU-bb\n');
+  const kernels = [{ id: 'k', pid: 41 }];
+  assert.equal(await access.usedBy(kernels), [[]]);
+  assert.match((await access.read(kernels))[0]!.whyUnmetered ?? '', 'pid namespace');
+  mkdirSync(file('proc/7'));
+  writeFileSync(file('proc/7/comm'), 'dockerd\n');
+  assert.equal(await access.usedBy(kernels), [[1]]);
+  assert.is((await access.read(kernels))[0]!.whyUnmetered, undefined);
 });
 
 test('programs that are no kernels of ours are foreign when they hold memory', async () => {

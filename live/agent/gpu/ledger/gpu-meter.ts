@@ -9,6 +9,8 @@ export type { Outsider };
 export interface GpuReading {
   /** MB of each kernel that has any, by its id. Undefined if the driver cannot tell. */
   readonly heldMb: ReadonlyMap<string, number> | undefined;
+  /** Why `heldMb` is undefined, if the driver is not the cause. */
+  readonly whyUnmetered?: string;
   /** MB of the other processes that the driver lists. */
   readonly foreignMb: number;
   /** Those processes, the largest first. */
@@ -152,7 +154,8 @@ export class GpuMeter {
   whyWhole(gpu: number): string | undefined {
     const reading = this.#readings[gpu];
     if (reading?.isExclusive) return 'it is in an exclusive compute mode';
-    return reading?.heldMb ? undefined : 'the driver does not report the memory of each process';
+    if (reading?.heldMb) return undefined;
+    return reading?.whyUnmetered ?? 'the driver does not report the memory of each process';
   }
 
   /** All memory of the GPU that is not free. */
