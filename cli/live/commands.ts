@@ -102,7 +102,13 @@ function addServing(program: Program, load: LoadPolicy): void {
     program,
     'gateway',
     'start a gateway; it resumes from an existing data directory',
-    { ...GATEWAY_FLAGS, ...CLUSTER_FLAGS, ...SHARED_FLAGS, ...DOCKER_FLAGS },
+    {
+      ...GATEWAY_FLAGS,
+      ...CLUSTER_FLAGS,
+      ...SHARED_FLAGS,
+      ...DOCKER_FLAGS,
+      'one-time-link': flag('for logs: print a link that signs in one browser, and not the token'),
+    },
     async (given) => (await import('./serve/serve-actions.ts')).serveGateway(given, load),
   );
   addCommand(

@@ -71,6 +71,7 @@ export interface GatewayOptions {
     | 'appPort'
     | 'jupyterhub'
     | 'openid'
+    | 'oneTimeLink'
   >;
   /** port for agent connections; 0 for any free port */
   linkPort: number;

@@ -1,6 +1,6 @@
 import { counted } from '../../../core/text.ts';
 import { findSystem, runningData } from '../../../live/client/running.ts';
-import { findJupyterLab, pathSecret } from '../../../live/gateway/index.ts';
+import { findJupyterLab, ONE_TIME_LINK_MINUTES, pathSecret } from '../../../live/gateway/index.ts';
 import { type Arguments, printResult } from '../../arguments.ts';
 import { type ClusterFile, type HostOfCluster, readCluster } from '../options/cluster-file.ts';
 import { labPlaces } from '../options/lab-places.ts';
@@ -46,6 +46,16 @@ export function connectText(system: Connectable): string {
     `  ${publicUrl(cluster, system.url)}/lab?token=${token}`,
     '',
     'nbos connect shows how to use VS Code and other clients. Ctrl-C stops NotebookOS.',
+  ].join('\n');
+}
+
+/** The startup message of `nbos gateway --one-time-link`, which holds no lasting secret. */
+export function oneTimeText(cluster: ClusterFile, url: string, secret: string): string {
+  return [
+    ...trusted(cluster),
+    `This link signs in one browser, within ${ONE_TIME_LINK_MINUTES} minutes:`,
+    `  ${publicUrl(cluster, url)}/lab?token=${secret}`,
+    'After that, run nbos connect where the gateway runs.',
   ].join('\n');
 }
 

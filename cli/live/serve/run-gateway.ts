@@ -23,6 +23,7 @@ import {
   KeptGateway,
   type KernelSpecs,
   Leadership,
+  OneTimeLink,
   reservePort,
   type WorkloadParts,
   type WorkspaceSettings,
@@ -34,9 +35,9 @@ import { sealKeyOf } from '../../../live/stores/seal.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
-import { type Arguments, printNote } from '../../arguments.ts';
+import { type Arguments, isSet, printNote } from '../../arguments.ts';
 import { clusterOf } from '../cluster-api.ts';
-import { connectText } from '../inspect/connect-text.ts';
+import { connectText, oneTimeText } from '../inspect/connect-text.ts';
 import {
   type ClusterFile,
   dataFolder,
@@ -171,9 +172,10 @@ export async function runGateway(
     // Joining hosts get the store's key from the gateway, which could not read a file that its own
     // host had created as root.
     if (invitePort) await sealKeyOf(join(reached.data, 'keys'));
+    const oneTimeLink = isSet(typed, 'one-time-link') ? new OneTimeLink() : undefined;
     const gateway = await KeptGateway.start({
       data: reached.data,
-      http,
+      http: { ...http, oneTimeLink },
       linkPort: described.linkPort,
       ...(joins && { mostHosts: joins.most }),
       ...(invitePort
@@ -251,7 +253,9 @@ export async function runGateway(
       ...system,
       cluster,
       log,
-      text: connectText({ ...system, cluster, replicas: config.replicas, joins: joinsAt }),
+      text: oneTimeLink
+        ? oneTimeText(cluster, url, oneTimeLink.secret)
+        : connectText({ ...system, cluster, replicas: config.replicas, joins: joinsAt }),
       close: async (drain) => {
         withdraw();
         await gateway.close(drain);

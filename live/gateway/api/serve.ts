@@ -17,6 +17,7 @@ import { type HubSettings, JupyterHub } from '../http/jupyterhub.ts';
 import { HTTP_LIMITS, type HttpLimits } from '../http/limits.ts';
 import { listen } from '../http/listen.ts';
 import { type HttpMetrics, httpMetrics } from '../http/metrics.ts';
+import type { OneTimeLink } from '../http/one-time-link.ts';
 import { Receiving } from '../http/receiving.ts';
 import { unavailable } from '../http/responses.ts';
 import { isLoopback } from '../http/secret-path.ts';
@@ -64,6 +65,7 @@ export interface HttpOptions
   jupyterhub?: HubSettings;
   /** an OpenID provider for logins */
   openid?: OpenIdSettings;
+  oneTimeLink?: OneTimeLink | undefined;
   limits?: Partial<HttpLimits>;
 }
 
@@ -103,6 +105,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     metrics,
     hub,
     links: options.localLogin,
+    oneTimeLink: options.oneTimeLink,
     accounts,
     // Elsewhere a kernel can read the administrator's token from the disk.
     hasNotebookScripts: () =>

@@ -6,6 +6,7 @@ import { Guesses } from './guesses.ts';
 import type { JupyterHub } from './jupyterhub.ts';
 import type { HttpLimits } from './limits.ts';
 import type { HttpMetrics } from './metrics.ts';
+import type { OneTimeLink } from './one-time-link.ts';
 import { forbidden, Refusal } from './responses.ts';
 import { withoutSecret } from './secret-path.ts';
 
@@ -25,6 +26,7 @@ export interface AdmissionOptions {
   hub?: JupyterHub | undefined;
   /** the sign-in links of `nbos login`, each of which is exchanged for one cookie */
   links?: { passOf(secret: string): Pass | undefined; spend(pass: Pass): void } | undefined;
+  oneTimeLink?: OneTimeLink | undefined;
   /** whether notebooks' scripts run in this origin, on a site that keeps users apart */
   hasNotebookScripts?: () => boolean;
   /** refuses users whose Unix account is disabled; set only if users have Unix accounts */
@@ -151,8 +153,9 @@ export class Admission {
 
   /** The Set-Cookie value that replaces a token from the URL. */
   cookie(request: IncomingMessage, pass: Pass): string {
-    const { users, behindProxy, limits, publicUrl, links } = this.#options;
+    const { users, behindProxy, limits, publicUrl, links, oneTimeLink } = this.#options;
     links?.spend(pass);
+    oneTimeLink?.spend(pass);
     const isTls =
       'encrypted' in request.socket ||
       (behindProxy && publicUrl?.startsWith('https:')) ||
@@ -169,9 +172,11 @@ export class Admission {
   }
 
   *#shownBy(request: IncomingMessage, url: URL, mayAsk: boolean) {
-    const { users, hub, links, publicUrl } = this.#options;
+    const { users, hub, links, oneTimeLink, publicUrl } = this.#options;
     const withToken = (token: string) =>
-      users.withToken(token) ?? links?.passOf(token) ?? hub?.passOf(token, mayAsk);
+      oneTimeLink?.accepts(token)
+        ? users.firstAdmin()
+        : (users.withToken(token) ?? links?.passOf(token) ?? hub?.passOf(token, mayAsk));
     const header = SCHEME.exec(request.headers.authorization ?? '')?.[1];
     if (header !== undefined) yield { secret: header, find: withToken, isInAddress: false };
     for (const [name, secret] of url.searchParams)

@@ -100,6 +100,11 @@ export class Users {
     return this.#find('hash', token);
   }
 
+  /** The pass that the first administrator's token gives. */
+  firstAdmin(): Pass {
+    return this.#passOf(this.#tokens.find((each) => isToken(each, FIRST_USER, ''))!);
+  }
+
   /** Authenticates a secret path; see `pathSecret`. */
   withPath(secret: string): Pass | undefined {
     return this.#find('path', secret);

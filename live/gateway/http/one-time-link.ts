@@ -1,0 +1,20 @@
+import { randomBytes } from 'node:crypto';
+import { FIRST_USER, type Pass } from '../users/users.ts';
+
+export const ONE_TIME_LINK_MINUTES = 15;
+
+/** A sign-in link for the first administrator that may be logged, unlike the lasting token. */
+export class OneTimeLink {
+  readonly secret = randomBytes(24).toString('hex');
+  readonly #endsAt = Date.now() + ONE_TIME_LINK_MINUTES * 60_000;
+  readonly #unspent = new Set([this.secret]);
+
+  accepts(secret: string): boolean {
+    return this.#unspent.has(secret) && Date.now() < this.#endsAt;
+  }
+
+  /** Ends the link when a browser signs in as the first administrator. */
+  spend({ user }: Pass): void {
+    if (user.id === FIRST_USER) this.#unspent.clear();
+  }
+}
