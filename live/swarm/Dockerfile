@@ -1,13 +1,20 @@
-# The program `nbos`, for stack.yaml, which says how to build it. In it is what `npm pack` takes: what
-# package.json names under "files", and nothing else that may lie in a checkout, such as keys.
+# The program `nbos`, for Compose, Swarm and Kubernetes. In the root of a checkout:
+#
+#   docker build -f live/swarm/Dockerfile -t notebookos/nbos:1 .
+#
+# The image gets only what `npm pack` takes, and nothing else that may lie in a checkout, such as keys.
 ARG BASE=node:24-bookworm-slim
 ARG PIP_BASE=python:3.12-slim-bookworm
+
+# The build context has either the sources, or a package that `npm pack` has made of them.
+FROM ${BASE} AS package
+COPY . /source
+RUN cd /source && if [ -d cli ]; then npm pack --loglevel=warn; fi \
+ && mkdir /package && tar -xzf notebookos-*.tgz -C /package --strip-components=1 \
+ && chmod -R a+rX /package && rm -rf node_modules dist ~/.npm
+
 FROM ${BASE} AS files
-WORKDIR /opt/notebookos
-COPY package.json package-lock.json notebookos-*.tgz ./
-RUN tar -xzf notebookos-*.tgz --strip-components=1 && rm notebookos-*.tgz
-# A new volume belongs to the owner of the folder that it is mounted on: the user of the gateway.
-RUN install -d -o 1000 -g 1000 /data
+COPY --from=package /package /opt/notebookos
 
 # The gateway serves these static files at /lab, and runs none of their Python.
 FROM ${PIP_BASE} AS lab
@@ -18,17 +25,25 @@ FROM files AS files-and-lab
 COPY --from=lab /lab/share /opt/nbos/jupyterlab/share
 
 # The image has no compiler, so it brings the library with which failed GPU allocations ask for room.
-FROM files AS room
+FROM ${BASE} AS room
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends gcc libc6-dev
+COPY --from=package /package/live/helper/ask_for_room.c /
 RUN cc -O2 -shared -fPIC -nostdlib -fno-stack-protector -U_FORTIFY_SOURCE \
-    -o /ask_for_room.so live/helper/ask_for_room.c
+    -o /ask_for_room.so /ask_for_room.c
 
-FROM files-and-lab
-COPY --from=room /ask_for_room.so live/helper/
-# With bpftool an agent in a pod enforces leases of GPUs on cgroup v2.
+FROM ${BASE}
+# With bpftool an agent in a container enforces leases of GPUs on cgroup v2.
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends bpftool \
  && rm -rf /var/lib/apt/lists/*
-RUN npm ci --omit=dev --ignore-scripts && npm cache clean --force
+# A new volume belongs to the owner of the folder that it is mounted on: the user of the gateway.
+RUN install -d -o 1000 -g 1000 /data
+WORKDIR /opt/notebookos
+COPY package.json package-lock.json ./
+RUN npm ci --omit=dev --ignore-scripts --no-audit && npm cache clean --force
+COPY --from=files-and-lab /opt/nbos /opt/nbos
+COPY --from=files-and-lab /opt/notebookos ./
+COPY --from=room /ask_for_room.so live/helper/
+RUN ln -s /opt/notebookos/dist/cli/main.js /usr/local/bin/nbos
 # GKE mounts the NVIDIA driver here, and leaves it to the image to search there.
 ENV PATH=${PATH}:/usr/local/nvidia/bin LD_LIBRARY_PATH=/usr/local/nvidia/lib64
 ENTRYPOINT ["node", "/opt/notebookos/dist/cli/main.js"]

@@ -1,7 +1,7 @@
 // needs-registry
 
 import { execFileSync, spawn } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { test } from 'uvu';
@@ -11,23 +11,20 @@ import { LAB_ENVIRONMENT } from '../../../cli/live/options/lab-places.ts';
 import { DEFAULT_IMAGE } from '../../../live/agent/container/names.ts';
 import { readInstallation } from '../../../live/gateway/lab/installation.ts';
 import { BOOTSTRAPPED_BASE } from '../../../live/image/bootstrap.ts';
-import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { testWithPart } from '../../skip.ts';
 import { engineOf, MISSING, stopEngine } from '../container/container-kit.ts';
 import { packedCheckout, SECRET } from './checkout.ts';
 
 const TAG = 'nbos-test/files';
 
-/** The words by which stack.yaml tells what of a checkout the engine is sent. */
-function context(): string {
-  const stack = readFileSync(join(PROJECT_ROOT, 'live/swarm/stack.yaml'), 'utf8');
-  return /^#\s+(tar -cz .*) \|$/m.exec(stack)?.[1] ?? '';
-}
+/** The build context with a ready package, in place of the sources. */
+const CONTEXT = 'tar -cz package*.json notebookos-*.tgz live/swarm/Dockerfile';
 
 testWithPart(test, MISSING, 'keys that lie in a checkout do not get into an image', async () => {
   const folder = packedCheckout();
   const { docker } = await engineOf();
   try {
-    const sent = execFileSync('sh', ['-c', context()], { cwd: folder, maxBuffer: 2 ** 28 });
+    const sent = execFileSync('sh', ['-c', CONTEXT], { cwd: folder, maxBuffer: 2 ** 28 });
     const contents = execFileSync('tar', ['-xzO'], { input: sent, maxBuffer: 2 ** 28 });
     assert.is(contents.indexOf(SECRET), -1);
     const tar = spawn('cat', { stdio: ['pipe', 'pipe', 'inherit'] });
@@ -68,7 +65,7 @@ testWithPart(test, MISSING, 'the image has a JupyterLab where the gateway looks'
     writeFileSync(join(wheels, 'Dockerfile'), `FROM ${DEFAULT_IMAGE}\n${offline}\n`);
     const buildargs = { BASE: BOOTSTRAPPED_BASE, PIP_BASE: 'nbos-test/pip' };
     await build('tar -cC wheels .', { t: buildargs.PIP_BASE });
-    await build(context(), {
+    await build(CONTEXT, {
       t: TAG,
       dockerfile: 'live/swarm/Dockerfile',
       target: 'files-and-lab',
