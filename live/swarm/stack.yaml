@@ -1,10 +1,7 @@
 # NotebookOS on a Docker Swarm: one gateway, and an agent on each node that runs kernels.
 #
-#   npm pack                                                       # in the root of a checkout
-#   tar -cz package*.json notebookos-*.tgz live/swarm/Dockerfile |
-#     docker build -f live/swarm/Dockerfile -t notebookos/nbos:1 - # an image of the program, and
-#   nbos image build                                               # one of kernels: on each node,
-#                                                                  # or in a registry of yours
+#   docker build -f live/swarm/Dockerfile -t notebookos/nbos:1 .   # in a checkout: on each node,
+#   docker build -t notebookos/kernel:1 live/image                 # or for a registry of yours
 #   export NBOS_SECRETS=$HOME/nbos-secrets                         # never in a checkout
 #   nbos keys --data "$NBOS_SECRETS" --out "$NBOS_SECRETS"         # gateway.keys, agents.keys
 #   openssl rand -hex 24 > "$NBOS_SECRETS"/token                   # of the first administrator
@@ -21,11 +18,18 @@
 # /srv/notebooks must be the same files on all nodes, such as an NFS mount. Kernels and the gateway
 # run as user 1000:1000, so that each can change what the other has saved there.
 #
+# The state store is a Redis on the gateway's node, which holds up to NBOS_REDIS_MEMORY (8gb) of saved
+# variables. For more, mount one shared directory on all nodes before the first deployment:
+#   export NBOS_STORE=file:/var/lib/notebookos/store NBOS_REDIS=0
+#
+# Kernels reach what their node reaches, but not each other. NBOS_NETWORK=none gives them no network.
+#
 # GPUs: a node needs NVIDIA's driver and container toolkit, and its engine must start containers by
 # them, since a stack cannot ask for GPUs:
 #   nvidia-ctk runtime configure --runtime=docker --set-as-default && systemctl restart docker
 # The agent then finds the GPUs of its node; `nbos hosts` lists them. A stack cannot let it see the
-# processes of its node either, so nothing stops a kernel that uses a GPU which others hold.
+# processes of its node either. So it lends whole GPUs, and nothing stops a kernel that uses a GPU
+# which others hold.
 #
 # A second gateway on another node takes over when the first is lost. Three or five nodes decide
 # which of them serves. docs/deploying.md says more, also how clients find the one that serves.
@@ -93,6 +97,8 @@ services:
       - --docker=unix:///var/run/docker.sock
       - --image=${NBOS_KERNEL_IMAGE:-notebookos/kernel:1}
       - --container-user=1000:1000
+      - --network=${NBOS_NETWORK:-nbos}
+      - --store=${NBOS_STORE:-redis://store:6379/0/nbos}
       - --workspace=/srv/notebooks
       # An update lets cells finish and kernels move first.
       - --set=handOverMs=20000
@@ -103,7 +109,7 @@ services:
       # Where sockets of kernels are. The engine mounts folders by their path on the node, so that
       # the agent must have them under the same path.
       XDG_RUNTIME_DIR: /var/lib/notebookos
-    networks: [links]
+    networks: [links, store]
     volumes:
       - /var/run/docker.sock:/var/run/docker.sock
       - /var/lib/notebookos:/var/lib/notebookos
@@ -117,12 +123,32 @@ services:
       # The replicas of one node are in step again before those of the next go.
       update_config: {parallelism: 1, delay: 30s, order: stop-first}
 
+  store:
+    image: redis:7.4-bookworm
+    command:
+      - redis-server
+      - --dir /data
+      - --appendonly yes
+      - --maxmemory ${NBOS_REDIS_MEMORY:-8gb}
+      - --maxmemory-policy noeviction
+      # It has no password: only agents are on its network, and they seal what they store.
+      - --protected-mode no
+    networks: [store]
+    volumes: [store:/data]
+    deploy:
+      <<: *one
+      replicas: ${NBOS_REDIS:-1}
+
 networks:
   links:
     driver: overlay
+  store:
+    driver: overlay
+    internal: true
 
 volumes:
   gateway:
+  store:
 
 secrets:
   gateway.keys: {file: "${NBOS_SECRETS}/gateway.keys"}

@@ -51,7 +51,8 @@ function stack(): Stack {
 }
 
 testWithPart(test, missing, 'its commands and options are those of the program', async () => {
-  for (const { command } of Object.values(stack().services)) {
+  const { gateway, agent } = stack().services;
+  for (const { command } of [gateway, agent]) {
     const help = await works([command[0]!, '--help'], process.env);
     for (const word of command.slice(1)) {
       const [option] = word.split('=');
@@ -62,12 +63,14 @@ testWithPart(test, missing, 'its commands and options are those of the program',
 
 testWithPart(test, missing, 'what a service names is there, and secrets are nowhere else', () => {
   const { services, networks, secrets, volumes } = stack();
-  for (const { command, environment, ...service } of Object.values(services)) {
+  for (const { command, environment = {}, secrets: own = [], ...service } of Object.values(
+    services,
+  )) {
     for (const name of service.networks) assert.ok(name in networks, name);
-    for (const name of service.secrets) assert.ok(name in secrets, name);
+    for (const name of own) assert.ok(name in secrets, name);
     const words = [...command, ...Object.values(environment)].join(' ');
     const used = [...words.matchAll(/\/run\/secrets\/([\w.]+)/g)].map((found) => found[1]);
-    assert.equal(used.sort(), service.secrets.toSorted());
+    assert.equal(used.sort(), own.toSorted());
     for (const volume of service.volumes)
       assert.ok(volume.startsWith('/') || volume.split(':')[0]! in volumes, volume);
   }
