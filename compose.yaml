@@ -1,0 +1,102 @@
+# NotebookOS on one Linux machine. docs/compose.md explains GPUs, monitoring and other users.
+#
+#   docker compose up -d --build
+#   docker compose logs gateway      # prints the sign-in link
+#
+# The agent uses Docker's socket, which amounts to root on this machine.
+name: nbos
+
+include: [live/compose/monitoring.yaml]
+
+x-program: &program
+  image: notebookos/nbos:compose
+  # Both images are built here. A registry's image of the same name would be a stranger's.
+  pull_policy: never
+  security_opt: ["no-new-privileges:true"]
+  logging: {driver: local}
+
+services:
+  # Creates the directories, keys and site file that are missing, and exits.
+  setup:
+    <<: *program
+    build: {context: ., dockerfile: live/swarm/Dockerfile}
+    entrypoint: [node, /setup.mjs]
+    network_mode: none
+    environment:
+      NBOS_DIR: ${NBOS_DIR:-/srv/nbos}
+      NBOS_PORT: ${NBOS_PORT:-8888}
+      ALERT_WEBHOOK: ${ALERT_WEBHOOK:-}
+    volumes:
+      - ./live/compose/setup.mjs:/setup.mjs:ro
+      - ${NBOS_DIR:-/srv/nbos}:/site
+
+  # Only builds the image. The agent starts the kernels' containers.
+  kernel-image:
+    image: notebookos/kernel:compose
+    pull_policy: never
+    build:
+      context: live/image
+      args: {PACKAGES: "${NBOS_PACKAGES:-}"}
+    command: ["true"]
+    network_mode: none
+
+  gateway:
+    <<: *program
+    depends_on:
+      setup: {condition: service_completed_successfully}
+    restart: unless-stopped
+    # The user of kernels, so that each can change the files that the other has saved.
+    user: "1000:1000"
+    cap_drop: [ALL]
+    init: true
+    # The site file decides where it listens. A published port would bypass the machine's firewall,
+    # and the gateway could not refuse to serve plain HTTP beyond loopback.
+    network_mode: host
+    command:
+      - gateway
+      - --config=/config/site.json
+      - --data=/data/nbos
+      - --keys=/run/secrets/gateway.keys
+      - --port=${NBOS_PORT:-8888}
+      - --workspace=${NBOS_DIR:-/srv/nbos}/notebooks
+      - --one-time-link
+    environment:
+      NBOS_TOKEN_FILE: /run/secrets/token
+      XDG_DATA_HOME: /data
+      XDG_STATE_HOME: /tmp/state
+    volumes:
+      - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
+      - ${NBOS_DIR:-/srv/nbos}/private/secrets/gateway:/run/secrets:ro
+      - ${NBOS_DIR:-/srv/nbos}/private/gateway:/data/nbos
+      - ${NBOS_DIR:-/srv/nbos}/notebooks:${NBOS_DIR:-/srv/nbos}/notebooks
+
+  agent:
+    <<: *program
+    depends_on:
+      gateway: {condition: service_started}
+      kernel-image: {condition: service_completed_successfully}
+    restart: unless-stopped
+    network_mode: host
+    # Docker and the GPU driver name a kernel's processes by their ids on the machine.
+    pid: host
+    # Lets it keep sending heartbeats while kernels use all CPUs.
+    cap_add: [SYS_NICE]
+    command:
+      - agent
+      - --config=/config/site.json
+      - --keys=/run/secrets/h1.keys
+      - --data=${NBOS_DIR:-/srv/nbos}/private/agent
+      - --workspace=${NBOS_DIR:-/srv/nbos}/notebooks
+    environment:
+      XDG_RUNTIME_DIR: /run/nbos-compose
+    # Time to save the variables of all notebooks.
+    stop_grace_period: 3m
+    volumes:
+      - /var/run/docker.sock:/var/run/docker.sock
+      - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
+      - ${NBOS_DIR:-/srv/nbos}/private/secrets/agent:/run/secrets:ro
+      - ${NBOS_DIR:-/srv/nbos}/private/store:/store
+      # Docker mounts parts of these into kernels, so they need the same paths as on the machine.
+      - ${NBOS_DIR:-/srv/nbos}/private/agent:${NBOS_DIR:-/srv/nbos}/private/agent
+      - ${NBOS_DIR:-/srv/nbos}/notebooks:${NBOS_DIR:-/srv/nbos}/notebooks
+      - /run/nbos-compose:/run/nbos-compose
