@@ -87,16 +87,27 @@ export class TestEngine {
     ip('-n', space, 'link', 'set', 'lo', 'up');
   }
 
-  /** Starts the engine, for the first time or after `kill`. */
-  async start({ hasFirewall = false } = {}): Promise<void> {
+  get dataRoot(): string {
+    return join(this.#home, 'data');
+  }
+
+  /**
+   * Starts the engine, for the first time or after `kill`. `prefix` is the command that runs
+   * dockerd, and `flags` override the usual ones.
+   */
+  async start({
+    hasFirewall = false,
+    prefix = this.prefix,
+    flags = [] as string[],
+  } = {}): Promise<void> {
     mkdirSync(this.#home, { recursive: true });
     const at = (file: string): string => join(this.#home, file);
     const log = openSync(at('log'), 'a');
     const [program, ...words] = [
-      ...this.prefix,
+      ...prefix,
       'dockerd',
       '--storage-driver=overlay2',
-      `--data-root=${at('data')}`,
+      `--data-root=${this.dataRoot}`,
       `--exec-root=${at('exec')}`,
       `--pidfile=${at('pid')}`,
       `--host=${this.engine}`,
@@ -104,6 +115,7 @@ export class TestEngine {
       '--bridge=none',
       `--iptables=${hasFirewall}`,
       '--ip-forward=false',
+      ...flags,
     ];
     const child = spawn(program!, words, { stdio: ['ignore', log, log] });
     closeSync(log);
@@ -118,7 +130,7 @@ export class TestEngine {
   }
 
   takeImage(): void {
-    copyImage(join(this.#home, 'data'));
+    copyImage(this.dataRoot);
   }
 
   /** Nothing reaches the machine any more, and it reaches nobody. */
@@ -224,8 +236,7 @@ function tail(file: string): string {
  * Puts the image of kernels into the data root of an engine that has not started yet. An engine
  * never writes into the layers of an image, so these are hard links where they can be.
  */
-export function copyImage(to: string): void {
-  const from = join(READY, 'data');
+export function copyImage(to: string, from = join(READY, 'data')): void {
   mkdirSync(to, { recursive: true });
   const linked = spawnSync('cp', ['-al', join(from, 'overlay2'), to]);
   for (const part of readdirSync(from))

@@ -1,0 +1,230 @@
+// time-limit: 2400 s
+// needs-registry
+
+import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
+import { SECRET } from '../attack/checkout.ts';
+import { startEngines, type TestEngine, type TestEngines } from '../container/engines.ts';
+import { Machines, MISSING, untilSays } from './machines.ts';
+
+/** compose.yaml and the Swarm stack as shipped. They share a file because a build takes minutes. */
+const test = suite('Compose and Swarm');
+const NBOS = `${process.execPath} ${join(PROJECT_ROOT, 'dist/cli/main.js')}`;
+const IN_GATEWAY = 'docker compose exec gateway nbos';
+/** A server outside the machines, for kernels to reach. */
+const outside = createServer((_, response) => response.end('reached'));
+let engines: TestEngines;
+let machines: Machines;
+let first: TestEngine;
+
+test.before(async () => {
+  if (MISSING !== '') return;
+  engines = await startEngines(3, false, false);
+  machines = new Machines(engines);
+  first = engines.all[0]!;
+  outside.listen(0, engines.address);
+  for (const name of ['gateway.keys', 'live/swarm/agents.keys', 'live/notes.txt'])
+    writeFileSync(join(machines.clone, name), SECRET);
+  const online = { build: { network: 'host' } };
+  const services = { setup: online, 'kernel-image': online };
+  writeFileSync(join(engines.folder, 'online.yaml'), JSON.stringify({ services }));
+  await machines.build(`docker compose -f compose.yaml -f ../online.yaml build
+    docker build --network host -f live/swarm/Dockerfile -t notebookos/nbos:1 .`);
+  await machines.boot(first, 'node1');
+});
+
+test.after(() => {
+  outside.close();
+  if (MISSING === '') assert.equal(engines.stop(), []);
+});
+
+function live(name: string, body: () => Promise<void>): void {
+  testWithPart(test, MISSING, name, body);
+}
+
+function sh(command: string, ...words: string[]): Promise<string> {
+  return machines.run(first, command, ...words);
+}
+
+function until(command: string, wanted: RegExp): Promise<string> {
+  return untilSays(() => sh(command), wanted);
+}
+
+function cell(notebook: string, code: string, nbos = IN_GATEWAY): Promise<string> {
+  return sh(`${nbos} exec --create --wait 3min "$@"`, `server:${notebook}.ipynb`, code);
+}
+
+function fetchOutside(): string {
+  const url = `http://${engines.address}:${(outside.address() as AddressInfo).port}`;
+  return `import urllib.request; print(urllib.request.urlopen('${url}').read().decode())`;
+}
+
+function privatePath(path: string): string {
+  return join(machines.srv, 'nbos/private', path);
+}
+
+function makeCertificate(folder: string): Promise<string> {
+  return sh(`openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=nbos -keyout ${folder}/tls.key \
+    -addext subjectAltName=IP:${first.address} -out ${folder}/tls.crt
+    chown 1000 ${folder}/tls.key`);
+}
+
+async function composeUp(flags = ''): Promise<void> {
+  await sh(`docker compose up -d ${flags}`);
+  await until(`${IN_GATEWAY} hosts`, /h1 +up/);
+}
+
+async function assertOnlyLoopback(): Promise<void> {
+  const addresses = await sh(`ss -Hltn | awk '{ sub(/:[0-9]+$/, "", $4); print $4 }' | sort -u`);
+  assert.is(addresses, '127.0.0.1');
+}
+
+async function untilScraped(): Promise<void> {
+  await sh('docker compose --profile monitoring up -d prometheus');
+  await until('curl -s 127.0.0.1:9090/api/v1/targets', /"health":"up"/);
+}
+
+live('the image has no compiler, and none of the keys that lie in the clone', async () => {
+  const search = `command -v cc; grep -rl ${SECRET} /opt; echo none`;
+  assert.is(await sh('docker run --rm --entrypoint sh notebookos/nbos:1 -c "$1"', search), 'none');
+});
+
+live('Compose logs a link that signs in one browser, and no lasting token', async () => {
+  await composeUp('--build');
+  const link = await until('docker compose logs gateway', /http:\S+token=\w+/);
+  const open = (jar: string) =>
+    sh(`curl -sL -c ../${jar} -H 'Sec-Fetch-Mode: navigate' "$1"`, link);
+  assert.match(await open('first'), 'jupyter-config-data');
+  assert.not.match(await open('second'), 'jupyter-config-data');
+  const token = readFileSync(privatePath('secrets/gateway/token'), 'utf8');
+  assert.match(await sh(`${IN_GATEWAY} connect`), token);
+  assert.not.match(await sh('docker compose logs; docker inspect $(docker compose ps -aq)'), token);
+  assert.is(statSync(privatePath('')).mode & 0o777, 0o700);
+  await assertOnlyLoopback();
+});
+
+live("a user's kernel has a network, and its home and variables outlast down and up", async () => {
+  const [, token] = /token=(\w+)/.exec(await sh(`${IN_GATEWAY} users add ann`))!;
+  const ann = `NBOS_TOKEN=${token} docker compose exec -e NBOS_TOKEN gateway nbos`;
+  const asAnn = (code: string) => cell('ann/work', code, ann);
+  assert.is(await asAnn(fetchOutside()), 'reached');
+  await asAnn('!echo kept > ~/note');
+  await until(`find ${privatePath('store')} -type f`, /./);
+  const sum = await asAnn('import os, zlib; large = os.urandom(200_000_000); zlib.crc32(large)');
+  await sh('docker compose down');
+  assert.is(await sh('docker ps -aq'), '');
+  await composeUp();
+  assert.is(await asAnn('zlib.crc32(large)'), sum);
+  assert.is(await asAnn('!cat ~/note'), 'kept');
+  assert.ok(existsSync(join(machines.srv, 'nbos/notebooks/ann/note')));
+});
+
+live('the site returns by itself after a power cut', async () => {
+  await cell('early', 'x = 42');
+  await until(`${IN_GATEWAY} status`, /early\.ipynb.* saved/);
+  first.kill();
+  await machines.boot(first, 'node1');
+  await until(`${IN_GATEWAY} hosts`, /h1 +up/);
+  assert.is(await cell('early', 'x'), '42');
+});
+
+live("one switch lends the GPU, and the image's library asks for room on it", async () => {
+  assert.match(await sh(`${IN_GATEWAY} hosts`), '0 of 0');
+  await sh('echo COMPOSE_FILE=compose.yaml:live/compose/gpus.yaml >> .env; docker compose up -d');
+  await until(`${IN_GATEWAY} hosts`, /0 of 1.*parking works/);
+  const runtime = join(engines.folder, 'node1-gpus/lib/libcudart.so.13');
+  const start = `import ctypes, tiny; ctypes.CDLL('${runtime}')`;
+  await cell('idle', `${start}; tiny.malloc(2000)`);
+  await cell('newcomer', `${start}; tiny.malloc(100)`);
+  assert.not.match(await sh(`${IN_GATEWAY} status`), /parked|never shared|not enforced|compiler/);
+  await cell('newcomer', 'tiny.malloc(2100)');
+  await until(`${IN_GATEWAY} status`, /parked.*idle\.ipynb/);
+  await cell('early', '%gpus 1\nimport tiny; tiny.step()');
+});
+
+live('the monitoring profile scrapes the site, and all that it mounts exists', async () => {
+  await untilScraped();
+  await assertOnlyLoopback();
+  const { services } = JSON.parse(
+    await sh('docker compose --profile monitoring config --format json'),
+  );
+  const recipe = readFileSync(join(PROJECT_ROOT, 'live/monitoring/compose.yml'), 'utf8');
+  for (const name of ['prometheus', 'alertmanager', 'loki', 'collector', 'grafana']) {
+    assert.match(recipe, `image: ${services[name].image}\n`);
+    for (const { type, source } of services[name].volumes)
+      if (type === 'bind') assert.ok(existsSync(source.replace(/^\/srv/, machines.srv)), source);
+  }
+});
+
+live('other machines are served only with a certificate, and monitoring follows', async () => {
+  const file = privatePath('config/site.json');
+  const site = JSON.parse(readFileSync(file, 'utf8'));
+  const restartWith = (gateway: object): Promise<string> => {
+    writeFileSync(file, JSON.stringify({ ...site, gateway: { ...site.gateway, ...gateway } }));
+    return sh('docker compose --profile monitoring down && docker compose up -d');
+  };
+  await sh('echo NBOS_PORT=8443 >> .env');
+  await restartWith({ host: '0.0.0.0' });
+  await until('docker compose logs gateway', /bind-insecure/);
+  await makeCertificate(privatePath('config'));
+  const url = `https://${first.address}:8443`;
+  await restartWith({ host: '0.0.0.0', url, tlsCert: 'tls.crt', tlsKey: 'tls.key' });
+  await until(`${IN_GATEWAY} hosts`, /h1 +up/);
+  assert.match(await sh('docker compose logs gateway'), `${url}/lab?token=`);
+  await machines.run(
+    engines.all[1]!,
+    `curl -fs --cacert ${privatePath('config/tls.crt')} ${url}/healthz`,
+  );
+  await untilScraped();
+});
+
+/** The command `nbos` of the Swarm's administrator. */
+function onSwarm(): string {
+  const secrets = 'NBOS_TOKEN=$(cat ../secrets/token) NODE_EXTRA_CA_CERTS=../secrets/tls.crt';
+  return `${secrets} NBOS_URL=https://${first.address}:8888 ${NBOS}`;
+}
+
+live('on a Swarm of three nodes, a kernel has three replicas, a network and a store', async () => {
+  await sh('docker compose --profile monitoring down; docker swarm init --advertise-addr eth0');
+  const token = await sh('docker swarm join-token -q worker');
+  for (const [at, node] of engines.all.slice(1).entries()) {
+    await machines.boot(node, `node${at + 2}`);
+    await machines.run(node, `docker swarm join --token ${token} ${first.address}`);
+  }
+  const secrets = join(engines.folder, 'secrets');
+  mkdirSync(secrets);
+  await makeCertificate(secrets);
+  await sh(`export NBOS_SECRETS=${secrets} NBOS_GPUS=1 NBOS_PLACE='node.hostname == node1'
+    ${NBOS} keys --data "$NBOS_SECRETS" --out "$NBOS_SECRETS"
+    openssl rand -hex 24 > "$NBOS_SECRETS"/token
+    install -d -o 1000 -g 1000 ${machines.srv}/notebooks
+    docker stack deploy --resolve-image never -c live/swarm/stack.yaml nbos`);
+  await until(`${onSwarm()} hosts`, /(node\d +up.*parking works.*\n?){3}/);
+  assert.is(await cell('a', fetchOutside(), onSwarm()), 'reached');
+  await until(`${onSwarm()} status`, /a\.ipynb.*(node\d\*? ){3}/);
+  await until('docker exec $(docker ps -qf name=nbos_store) redis-cli dbsize', /^[1-9]/);
+});
+
+live("the Swarm's agents lend whole GPUs and say so, and each newcomer gets one", async () => {
+  assert.match(await sh(`${onSwarm()} hosts`), /(never shared: processes of containers.*){3}/s);
+  for (const name of ['a', 'b', 'c', 'd'])
+    await cell(name, 'import tiny; tiny.load(2200)', onSwarm());
+  await until(`${onSwarm()} status`, /(node\d:0 .*\.ipynb.*\n){3}parked/);
+});
+
+live('variables outlast the node that ran their cell', async () => {
+  const row = await until(`${onSwarm()} status`, /\w\.ipynb .*node3\*/);
+  const name = row[0]!;
+  await cell(name, 'x = 42', onSwarm());
+  await until(`${onSwarm()} status`, new RegExp(`${name}\\.ipynb .*node3\\*.* saved`));
+  engines.all[2]!.kill();
+  await until(`${onSwarm()} hosts`, /node3 +down/);
+  assert.is(await cell(name, 'x', onSwarm()), '42');
+});
+
+test.run();
