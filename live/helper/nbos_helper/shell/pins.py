@@ -10,12 +10,14 @@ import re
 import sys
 from typing import NamedTuple
 
+from .. import sandbox
 from ..kernel import HELPER
 from ..namespace.units import is_output
 from ..naming import class_name, type_name
 from ..pickling.pickler import UNPICKLABLE
 from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
+from ..process.import_folders import IMPORT_FOLDERS
 from ..process.own_modules import OWN_VALUES, OwnValues, variable_name
 from ..process.portable import CODE
 from ..process.untested import OPAQUE, Caveats, opaque_variables
@@ -25,6 +27,7 @@ from ..wire import Placeholder
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
 MADE_ANEW = 'it cannot be saved, so the import of its module would make it anew'
+NO_SANDBOX = 'you would have to import it again, because this system lacks Landlock'
 MAX_OPAQUE_PINS = 20
 SEARCH_DEPTH, SEARCH_WIDTH = 3, 50
 
@@ -75,6 +78,9 @@ def caveat_pins() -> list[Pin]:
     """The pins for what is saved, but may be different in a new process."""
     opaque = [Pin('opaque', name, OPAQUE, cls) for name, cls in opaque_variables().items()]
     opaque += [Pin('opaque', name, MADE_ANEW) for name in OwnValues.unsaved]
+    if IMPORT_FOLDERS.ran_in and not sandbox.landlock_version():
+        opaque += [Pin('opaque', name, NO_SANDBOX)
+                   for name in IMPORT_FOLDERS.ran_in if name in sys.modules]
     return [*opaque[:MAX_OPAQUE_PINS], *(Pin('changed', '', reason) for reason in Drift.reasons)]
 
 
