@@ -29,7 +29,7 @@ const EVICTIONS = ['trim', 'park', 'end'];
  *   AT refused SESSION busy|large|unparkable
  *   AT interrupt SESSION
  *   AT close SESSION
- *   AT submit SESSION CELL GPUS [ms=EXPECTED] [moves] [whole]
+ *   AT submit SESSION CELL GPUS [ms=EXPECTED] [moves] [whole] [lacked-memory]
  *   AT started|failed|lost CONTAINER
  *   AT joined|recovering CONTAINER
  *   AT adopt SESSION GPUS EXECUTED LAST CONTAINER@HOST=ready|recovering …
@@ -136,6 +136,7 @@ function eventOf(core: Core, command: string): Event {
         expectedMs: Number(rest.find((text) => text.startsWith('ms='))?.slice(3) ?? -1),
         moves: rest.includes('moves'),
         ...(rest.includes('whole') && { wholeGpus: true }),
+        ...(rest.includes('lacked-memory') && { repeat: 'lacked-memory' as const }),
       };
     case 'started':
     case 'failed':

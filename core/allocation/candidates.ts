@@ -59,6 +59,9 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
   const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
   const last = lastHost && processIn(lastHost, session.lastContainer);
   const isTied = lastHost !== undefined && (session.pinned || last?.canRestart === false);
+  // State that is only not saved yet pins a kernel too. Saving it first is better than failing again.
+  const mayRestart =
+    !isTied || (cell?.sharing?.repeat === 'lacked-memory' && last?.canRestart === true);
   const candidates: Candidate[] = [];
   for (const [replica, { host: id, container }] of session.replicas.entries()) {
     if (!isAvailable(session, replica)) continue;
@@ -70,7 +73,7 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
     for (let gpu = 0; gpu < host.gpus.length; gpu++) {
       if (((host.excludedDevices | ~allowed) & (1 << gpu)) !== 0) continue;
       const isMove = hasCuda(proc) ? !isPortable && proc.devices !== 1 << gpu : hasCuda(last);
-      if (!isMove || !isTied) candidates.push({ replica, host, gpu, proc, isMove });
+      if (!isMove || mayRestart) candidates.push({ replica, host, gpu, proc, isMove });
     }
   }
   const rules = state.memory;
