@@ -3,7 +3,7 @@ import type { CellSubmitted } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { shared } from '../../core/policies/shared.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { Repeats } from '../../live/gateway/cells/repeats.ts';
+import { mayBeForMemory, Repeats } from '../../live/gateway/cells/repeats.ts';
 import { sweepOf } from '../../live/gateway/jobs/sharing.ts';
 import { virtualSuite } from '../virtual-time.ts';
 import type { MemoryStep } from './day.ts';
@@ -197,6 +197,23 @@ test('only the same code is a repeat, and after an unknown error only at once', 
     repeats.ended('train()', 'fine');
     assert.is(repeats.repeatOf('train()'), undefined);
   }
+});
+
+test('repeating a mistake with tensors earns no turn, but repeating a check of memory does', () => {
+  const mistakes = [
+    "shape '[7, 13]' is invalid for input of size 100",
+    'mat1 and mat2 shapes cannot be multiplied (2x3 and 4x5)',
+    'Expected all tensors to be on the same device, but found at least two devices',
+    'element 0 of tensors does not require grad and does not have a grad_fn',
+  ];
+  const others = [
+    'Free memory on device is less than desired. Lower the batch size',
+    'Engine core initialization failed. See root cause above.',
+    'OOM when allocating tensor with shape[64,512]',
+  ];
+  const found = [...mistakes, ...others].filter((text) => mayBeForMemory('RuntimeError', text));
+  assert.equal(found, others);
+  assert.ok(mayBeForMemory('CalledProcessError', "Command 'train --batch-size 8' returned 1"));
 });
 
 test('an allocation beside a training waits for its turn, and the training is suspended', async () => {

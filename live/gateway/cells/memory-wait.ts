@@ -43,6 +43,8 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
   const open = shareable.filter(({ host, gpu }) => canShare(host, gpu));
   const [best] = open.sort((a, b) => freeMb(b) - freeMb(a));
   if (best === undefined) return 'A cell or job has asked for the whole GPU.';
+  if (cell.state !== 'suspended' && cell.sharing?.repeat !== undefined)
+    return 'It gets a whole GPU, because the same code has just failed. Changed code does not wait for that.';
   const claim = claimOf(state, cell, best);
   const { needMb } = claim;
   const isThere = needMb === 0 && occupies(best.proc, best.gpu);
@@ -56,8 +58,6 @@ export function memoryWait(state: State, hosts: Hosts, cell: Execution): string 
 /** Explains a need that is larger than the memory which the notebook holds now. */
 function originOf(state: State, { proc }: Candidate, cell: Execution): string {
   if (cell.state === 'suspended') return '';
-  if (cell.sharing?.repeat !== undefined)
-    return ' It gets a whole GPU, because the same code has just failed. Changed code does not wait for that.';
   if (cell.sharing?.sweep !== undefined && sweepMb(state, cell) > 0)
     return ' That is what a running job of the same program holds.';
   const isOwed =

@@ -5,11 +5,7 @@ import { bytesOf } from '../../jupyter/headers.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { isCounted, jobSharingOf, sourceOf, wantsWholeGpus } from '../kernels/request.ts';
-import { type CodeOutcome, Repeats } from './repeats.ts';
-
-/** Errors that more GPU memory would not prevent. An out-of-memory error is judged by the host. */
-const NOT_FOR_MEMORY =
-  /^(KeyboardInterrupt|(Name|UnboundLocal|Syntax|Indentation|Import|ModuleNotFound|Attribute|Type|Key|Index|FileNotFound|ZeroDivision|OutOfMemory)Error)$/;
+import { type CodeOutcome, mayBeForMemory, Repeats } from './repeats.ts';
 
 /** Tells the scheduler on what terms a cell or job shares a GPU. */
 export class SharingTerms {
@@ -42,9 +38,10 @@ function outcomeOf({ decision, isExhausted }: Cell, usedCuda: boolean): CodeOutc
   const {
     status,
     ename,
+    evalue,
     nbos_exit_code: exitCode,
   } = parseObject(bytesOf(decision.reply.content)) ?? {};
-  if (NOT_FOR_MEMORY.test(String(ename))) return 'fine';
+  if (!mayBeForMemory(String(ename), String(evalue))) return 'fine';
   // A failed `!python train.py` leaves the status `ok`.
   return status === 'error' || exitCode !== undefined ? 'failed' : 'fine';
 }
