@@ -571,7 +571,7 @@ export interface KernelPosition {
   verifyMb?: number;
   /** The kernel's variables are being verified now, possibly in a second process on this host. */
   isVerifying?: true;
-  /** Text for users on what the process is doing during a slow load of variables. */
+  /** Text for users on what the process is doing during a slow load or handover of GPUs. */
   loading?: string;
   /**
    * Text for users on why the kernel process does not start. The replica's Raft log still works,

@@ -46,6 +46,15 @@ onPretend(
     await lab.interrupt(ann);
     assert.is((await interrupted.done)['status'], 'error');
     assert.not.match(textOf(interrupted.outputs), 'Run it again');
+    // PyTorch sometimes drops the interrupt, and raises its own error.
+    const dropped = lab.start(
+      ann,
+      "try: mb(6000); print()\nfinally: raise torch.OutOfMemoryError('CUDA out of memory')",
+    );
+    await lab.untilShown(dropped, WAITS);
+    await lab.interrupt(ann);
+    await dropped.done;
+    assert.not.match(textOf(dropped.outputs), 'Run it again');
     assert.is(await ann.printed('print(mb(1))'), '1');
     const cell = lab.start(ann, 'print(mb(6000))');
     await lab.untilShown(cell, WAITS);
@@ -69,6 +78,20 @@ print(mb(3000), mark.cpu().tolist())`,
   for (const [at, cell] of cells.entries()) {
     assert.is((await cell.done)['status'], 'ok', textOf(cell.outputs));
     assert.match(textOf(cell.outputs), `3000 [${at}, ${at}, ${at}, ${at}]`);
+  }
+});
+
+onPretend(test, 'a slow return from RAM has a notice', async () => {
+  const ann = await lab.notebook(3_000);
+  await (await lab.notebook()).printed('%%gpus 1\npass');
+  await lab.untilState(ann, 'parked');
+  setMachine({ park_mb_per_s: 300 });
+  try {
+    const cell = lab.start(ann, 'tiny.step()');
+    await lab.untilShown(cell, /coming back from RAM/);
+    assert.is((await cell.done)['status'], 'ok');
+  } finally {
+    setMachine({ park_mb_per_s: 20_000 });
   }
 });
 
@@ -204,5 +227,25 @@ onPretend(two, "a cell that wants one is told of 'cuda', and then of %gpus 2, on
     await lab.stop();
   }
 });
+
+onPretend(
+  two,
+  'a note names the value that keeps a notebook beside an outside program',
+  async () => {
+    lab = await Lab.up(2);
+    try {
+      const ann = await lab.notebook(10);
+      await ann.printed('begun = (n for n in range(3)); next(begun)');
+      await lab.besideOutsider(3_000, async () => {
+        assert.match(await ann.failure('tiny.malloc(6000)'), /would lose begun.*Delete that/);
+        await ann.printed('del begun');
+        await lab.until('it may move', async () => (await lab.kept(ann))?.canRestart);
+        await ann.printed('tiny.malloc(6000)');
+      });
+    } finally {
+      await lab.stop();
+    }
+  },
+);
 
 two.run();

@@ -675,7 +675,9 @@ export class KernelReplica implements Replica, GroupMachine {
   position(): KernelPosition {
     const gpuIdleMs = this.#options.devices.idleMs?.() ?? 0;
     const gpuMemory = this.#options.devices.memory?.();
+    const { slowHandover } = this.#supervisor;
     return {
+      ...(slowHandover !== '' && { loading: slowHandover }),
       ...this.#reporter.position(),
       ...(gpuMemory && { gpuMemory }),
       ...(gpuIdleMs > 0 ? { gpuIdleMs } : {}),

@@ -42,6 +42,8 @@ export interface SupervisorDependencies extends ProcessDependencies {
 
 /** The longest wait for GPU memory while variables load. It ends before the load times out. */
 const MAX_LOAD_WAIT_MS = 300_000;
+/** A cell that takes longer to get onto its GPUs is told why. */
+const SLOW_HANDOVER_MS = 5_000;
 
 export type GpuParameters = Pick<CellRun, 'devices' | 'cards' | 'budget'>;
 
@@ -124,6 +126,15 @@ export class Supervisor {
     return this.#lastSharedRun?.cell === this.state.cell ? this.#lastSharedRun : undefined;
   }
 
+  /** Why a cell that has been given GPUs is slow to get onto them, for its user; otherwise ''. */
+  get slowHandover(): string {
+    const { cell } = this.state;
+    if (cell?.phase.is !== 'preparing' || this.#deps.now() - cell.acceptedAt < SLOW_HANDOVER_MS)
+      return '';
+    if (this.state.task?.to === 'restore') return 'its GPU memory is coming back from RAM';
+    return this.#deps.devices.awaitsOthers() ? 'idle notebooks are making room on its GPU' : '';
+  }
+
   /** Resolves true if a failed GPU allocation should be tried again. */
   async makeRoom(request: RoomRequest): Promise<boolean> {
     const { devices, now } = this.#deps;
@@ -136,7 +147,7 @@ export class Supervisor {
       cell.result === undefined &&
       now() < giveUpAt;
     const room = devices.makeRoom({ ...request, isInCell });
-    if (sharedRun !== undefined) return sharedRun.awaitRoom(room);
+    if (sharedRun !== undefined) return sharedRun.awaitRoom(room, request.signal);
     return this.betweenCells.explainRefusal(room.then((answer) => answer === 'made'));
   }
 

@@ -5,6 +5,7 @@ import { isOverWithin } from '../../async/within.ts';
 import { parseObject } from '../../jupyter/fields.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { heldBy } from '../../log/pins.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
 import type { Room } from '../gpu/ledger/make-room.ts';
 import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
@@ -41,8 +42,8 @@ export class SharedRun {
   #checkAt: number;
   #helpAt = 0;
   #hasExplainedWait = false;
-  /** The answer to the cell's latest request for room. */
-  #room: Room | undefined;
+  /** The answer to the cell's latest request for room. An interrupt leaves it `unanswered`. */
+  #room: Room | 'unanswered' | undefined;
   #hadTooLarge = false;
   readonly #errors = new MemoryErrors();
 
@@ -134,6 +135,10 @@ export class SharedRun {
         this.#say(`an allocation of this cell did not fit on its GPU.${this.#outsiderText()}`);
       return;
     }
+    if (this.#room === 'unanswered') {
+      this.#say('this cell was interrupted while it waited for GPU memory, hence the error.');
+      return;
+    }
     const leastMb = oversizedMb(String(evalue));
     if (leastMb > 0) this.#room = 'too-large';
     this.#explain(captureMs, leastMb);
@@ -156,9 +161,6 @@ export class SharedRun {
     const where = wasShared
       ? `a GPU that it shared. Others had used or booked ${gbText(this.#neighbours.mb)} of it`
       : 'its GPU, but another one of this server has more';
-    const advice = this.#isJob
-      ? 'For a whole GPU, use nbos run --gpus 1.'
-      : 'Run it again unchanged, and it gets a turn with all the memory that can be freed.';
     const stuckMb = devices.stuckMb();
     const caveat =
       stuckMb > 0
@@ -168,7 +170,15 @@ export class SharedRun {
     const cause = whyNoRoom
       ? ` Asking for room is off, because ${whyNoRoom}: tell your administrator.`
       : '';
-    this.#say(`${failure} ${where}.${outside} ${advice}${caveat}${cause}`);
+    this.#say(`${failure} ${where}.${outside} ${this.#advice(wasShared)}${caveat}${cause}`);
+  }
+
+  #advice(wasShared: boolean): string {
+    if (this.#isJob) return 'For a whole GPU, use nbos run --gpus 1.';
+    const held = wasShared ? '' : heldBy(this.#deps.table.log);
+    return held === ''
+      ? 'Run it again unchanged, and it gets a turn with all the memory that can be freed.'
+      : `Moving to the other GPU would lose ${held}. Delete that, and run the cell again.`;
   }
 
   #outsiderText(): string {
@@ -178,7 +188,8 @@ export class SharedRun {
   }
 
   /** Resolves true once there is room. Tells the user, once in a cell, why that takes long. */
-  async awaitRoom(room: Promise<Room>): Promise<boolean> {
+  async awaitRoom(room: Promise<Room>, withdrawn: AbortSignal): Promise<boolean> {
+    this.#room = 'unanswered';
     // Batch clients send no cell id, and would store the note as output.
     const isWatched = parseObject(bytesOf(this.cell.submit.metadata))?.['cellId'] !== undefined;
     const isSlow = isWatched && !(await isOverWithin(room, ROOM_NOTICE_MS));
@@ -187,9 +198,10 @@ export class SharedRun {
       this.#hasExplainedWait = true;
       this.#say('an allocation waits for other notebooks to free GPU memory.');
     }
-    this.#room = await room;
-    this.#hadTooLarge ||= this.#room === 'too-large';
-    return this.#room === 'made';
+    const answer = await room;
+    if (!withdrawn.aborted) this.#room = answer;
+    this.#hadTooLarge ||= answer === 'too-large';
+    return answer === 'made';
   }
 
   #say(text: string): void {

@@ -170,6 +170,9 @@ export class WaitNotices {
     // The error of a cell that has ended with its process names the losses.
     if (cell.decision?.type === 'abort' && PROCESS_LOST.includes(cell.decision.entry.reason))
       kernel.notices.forgetHeld();
+    // A short cell can end before a poll has seen that its wait is over.
+    if (cell.decision?.type === 'end' && this.#said.get(cell)?.kind === 'waiting')
+      this.#sayStarted(kernel, cell);
     if (kernel.cells.values().next().value === cell)
       this.#answeredAt.set(kernel, performance.now());
     if (this.#said.get(cell)?.kind === 'cut-off') this.#send(kernel, cell, backText(kernel));
