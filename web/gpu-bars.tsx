@@ -14,7 +14,7 @@ import { choose } from './state.tsx';
 
 const HOST_WORDS: Readonly<Record<HostRowState, string>> = {
   up: '',
-  reserved: 'reserved for a long-waiting cell',
+  reserved: 'reserved for a waiting cell',
   suspect: 'unresponsive',
   failing: 'kernels do not start',
   draining: 'draining',

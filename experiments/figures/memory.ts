@@ -3,12 +3,12 @@ import { drawPanel } from './drawing/document.ts';
 import { GRID, INK, LOWERED, PAPER } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
 
-/** What becomes of GPU memory, from the bottom of the chart to its top. */
+/** What becomes of GPU memory, from the bottom of the chart to its top, in the dashboard's hues. */
 const LAYERS = {
-  running: { label: 'running', color: LOWERED },
+  running: { label: 'running', color: '#107f63' },
   idle: { label: 'idle', color: GRID },
   outside: { label: 'outside NotebookOS', color: '#8a63b8' },
-  parked: { label: 'parked in RAM', color: '#107f63' },
+  parked: { label: 'parked in RAM', color: LOWERED },
   waiting: { label: 'waiting for memory', color: '#c83603' },
 } as const;
 

@@ -153,7 +153,8 @@ class ReplayViewBuilder {
     const isRunning = state === 'running' || state === 'suspending' || state === 'replying';
     const refused = this.#replay.refusedFor(execution);
     const cell = this.cell(rowOf(execution, isRunning ? 'running' : 'waiting', this.#at, refused));
-    return state === 'suspended' ? { ...cell, isSuspended: true } : cell;
+    const isSuspended = state === 'suspended' && execution.turn?.awaitedMb === undefined;
+    return isSuspended ? { ...cell, isSuspended: true } : cell;
   }
 
   cell(row: CellRow): CellView {
