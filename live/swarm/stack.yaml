@@ -131,7 +131,7 @@ services:
       - --appendonly yes
       - --maxmemory ${NBOS_REDIS_MEMORY:-8gb}
       - --maxmemory-policy noeviction
-      # It has no password: only agents are on its network, and they seal what they store.
+      # It has no password: only agents are on its network, and they detect changed values.
       - --protected-mode no
     networks: [store]
     volumes: [store:/data]
