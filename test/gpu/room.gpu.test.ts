@@ -29,6 +29,7 @@ onPretend(test, 'an idle neighbour gives way only for an allocation that would f
   assert.match(await ann.failure('mb(9000)'), 'OutOfMemoryError');
   assert.not.match(await lab.journal(), 'parked"');
   assert.is(await ann.printed('print(mb(6000))'), '6000');
+  await lab.until('it is counted', async () => (await lab.journal()).includes('"parkings":1'));
   await lab.untilState(bob, 'parked');
 });
 

@@ -1,3 +1,4 @@
+import type { GpuWork } from '../../../core/state/kept.ts';
 import { workOf } from '../../api/job-types.ts';
 import { GRACE_PERIOD } from '../../log/grace-period.ts';
 import type { Context } from './context.ts';
@@ -73,7 +74,15 @@ export function conclude(context: Context, outcome: Outcome): void {
 
 export function concludeWithResult(context: Context, { result, run, acceptedAt }: Cell): void {
   const prepareMs = run!.at - acceptedAt;
-  conclude(context, { type: 'end', result: result!, prepareMs, cards: run!.work });
+  const cards = sumOfWork(run!.work, context.ledger.work());
+  conclude(context, { type: 'end', result: result!, prepareMs, cards });
+}
+
+/** Neighbours give way before a cell starts, and also for its allocations while it runs. */
+function sumOfWork(before: GpuWork | undefined, during: GpuWork | undefined): GpuWork | undefined {
+  if (during === undefined || during.parkings + during.restarts === 0) return before;
+  const { process = 'kept', parkings = 0, restarts = 0 } = before ?? {};
+  return { process, parkings: parkings + during.parkings, restarts: restarts + during.restarts };
 }
 
 export function reject(context: Context, why: string): void {
