@@ -161,8 +161,12 @@ export class Cells {
 
   #propose(kernel: LiveKernel, cell: Cell, { entry }: Extract<CellEffect, { kind: 'propose' }>) {
     const { proposals, log } = this.#options;
-    if (entry.type === 'abort') proposals.propose(kernel, entry);
-    else {
+    if (entry.type === 'abort') {
+      // An earlier effect of the same step may have started the next cell, in a new epoch.
+      // The log would then ignore a waiting cell's ABORT from the old epoch.
+      const epoch = entry.attempt === 0 ? kernel.line.epoch : entry.epoch;
+      proposals.propose(kernel, { ...entry, epoch });
+    } else {
       const whole = entry.type === 'start' ? this.#stamped(kernel, entry) : entry;
       const refused = proposals.commit(kernel, whole).catch(({ code, message }) => {
         const why = { reason: 'rejected', message: `${code}: ${message}` } as const;

@@ -53,6 +53,7 @@ const NEW_SITE_REGRESSIONS = Object.values({
   'a cell starts and asks for a GPU while its host is cut off': [1_200_121],
   'a START without GPUs wins after the cell was found to need one': [1_200_491, 1_200_579],
   'newcomers wait five reload times for a process that is too large to park': [796_927_601],
+  "the next cell's START overtakes the ABORT of an interrupted cell": [149_575_990],
 }).flat();
 const GROWTH_REGRESSIONS = Object.values({
   'a kernel keeps both copies of a move that its gateway did not finish': 432_859_333,
