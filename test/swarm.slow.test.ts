@@ -3,7 +3,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { counts, KINDS, run, runWithAgents, runWithFairShare } from './random-play.ts';
-import { randomGpuRun, randomRun, randomSharingRun } from './random-run.ts';
+import { randomGpuRun, randomOldRun, randomRun, randomSharingRun } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
 
 /** The runs of a new site, which are 7 in each round. */
@@ -43,6 +43,9 @@ test('a strict queue does not hold back the notebooks whose GPUs its head waits 
 
 test('reads of crashed containers do not clog the link to the store for ever', () =>
   runWithFairShare(randomSharingRun(824_063_744)));
+
+test("a neighbour's cell without GPUs does not undo a suspension at once", () =>
+  runWithFairShare(randomOldRun(149_577_907)));
 
 test('a parked process moves rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));

@@ -59,7 +59,7 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
   const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
   const last = lastHost && processIn(lastHost, session.lastContainer);
   const isTied = lastHost !== undefined && (session.pinned || last?.canRestart === false);
-  // State that is only not saved yet pins a kernel too. Saving it first is better than failing again.
+  // Unsaved state pins a kernel too, but saving it for a move is better than failing again.
   const mayRestart =
     !isTied || (cell?.sharing?.repeat === 'lacked-memory' && last?.canRestart === true);
   const candidates: Candidate[] = [];

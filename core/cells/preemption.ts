@@ -3,9 +3,12 @@ import { candidatesFor, hasCapacity } from '../allocation/plan.ts';
 import { findPreemption, type Preemption } from '../allocation/preempt.ts';
 import { haveSameUser, isJobInLine } from '../fair-share/jobs.ts';
 import { maxMbOf } from '../fair-share/time-slices.ts';
+import { SHORT_CELL_MS } from '../gpus/booking.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { type Execution, isDeferred } from '../state/execution.ts';
+import { processIn } from '../state/gpu.ts';
 import { remainingVictims, setNomination } from '../state/nominations.ts';
+import type { Nomination } from '../state/plan.ts';
 import { URGENCY } from '../state/share.ts';
 import { fact, type State } from '../state/state.ts';
 import { startAsPlanned } from './serve.ts';
@@ -73,11 +76,22 @@ export function startNominees(state: State): void {
       stopWaiting(state, cell);
     } else if (
       place === undefined ||
-      victims.length === 0 ||
+      (victims.length === 0 && !awaitsShortCell(state, cell.nomination!)) ||
       victims.some((each) => each.state === 'running')
     )
       setNomination(state, cell, undefined);
   }
+}
+
+/**
+ * Whether an idle neighbour on the reserved GPUs has just begun a cell without GPUs. Its process
+ * cannot be parked at once, but such a cell usually ends soon.
+ */
+function awaitsShortCell({ now, hosts, runs }: State, { plan, gpus }: Nomination): boolean {
+  return runs!.on(plan.host).some(({ need, container, executedAt }) => {
+    const held = processIn(hosts[plan.host]!, container)?.held ?? 0;
+    return need.gpuMillis === 0 && (held & gpus) !== 0 && now - executedAt < SHORT_CELL_MS;
+  });
 }
 
 /**

@@ -1,7 +1,9 @@
 import * as assert from 'uvu/assert';
 import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
+import { SHORT_CELL_MS } from '../../core/gpus/booking.ts';
 import { type Execution, isUnderWay } from '../../core/state/execution.ts';
+import { processIn } from '../../core/state/gpu.ts';
 import { devicesOf } from '../../core/state/host.ts';
 import type { Nomination } from '../../core/state/plan.ts';
 import { isAvailable, isUsable } from '../../core/state/session.ts';
@@ -37,6 +39,12 @@ const EXCUSES: Record<string, (state: State, suspension: Suspension) => boolean>
   },
   'a victim was not parked': (_state, { nomination, parked }) =>
     parked.size < nomination.victims.length,
+  'a long cell without GPUs keeps its process there': ({ now, hosts, runs }, { nomination }) =>
+    runs!.on(nomination.plan.host).some(({ need, container, executedAt, ranOn }) => {
+      const held = processIn(hosts[ranOn]!, container)?.held ?? 0;
+      const isLong = now - executedAt >= SHORT_CELL_MS;
+      return need.gpuMillis === 0 && (held & nomination.gpus) !== 0 && isLong;
+    }),
   'a process is larger than was known': ({ hosts }, { nomination, sizesMb }) =>
     hosts[nomination.plan.host]!.processes.some(
       ({ container, keptMb }) => keptMb > (sizesMb.get(container) ?? 0),
