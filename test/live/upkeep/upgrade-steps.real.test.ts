@@ -24,7 +24,7 @@ async function follow(services: Services, steps: string[], host: string, program
   const { system } = services;
   for (const step of steps) {
     if (step.startsWith('npm install -g ')) system.program = program;
-    else if (step === 'systemctl restart nbos-agent') await services.agent(host, /^drain/);
+    else if (step === 'systemctl restart nbos') await services.agent(host, /^drain/);
     else if (step === 'systemctl restart nbos-gateway') await services.gateway();
     else {
       assert.match(step, /^nbos /);
@@ -56,7 +56,7 @@ async function replace(services: Services, kernel: string, program: string, roun
   const endCell = system
     .until('the drain waits', async () => /waiting: .* is running/.test(system.output), LIMIT_MS)
     .then(() => writeFileSync(go, ''));
-  for (const host of hosts) await follow(services, stepsWith('restart nbos-agent'), host, program);
+  for (const host of hosts) await follow(services, stepsWith('hosts drain HOST'), host, program);
   assert.ok(existsSync(go), 'the steps did not wait for the cell');
   await endCell;
   for (const { done } of cells) assert.is((await done)['status'], 'ok');
