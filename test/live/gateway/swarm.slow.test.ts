@@ -47,6 +47,7 @@ const DISK_REGRESSIONS = Object.values({
   'a waiting cell gets GPUs while the running one is adopted': [340_481, 342_161],
   'the next gateway runs the cells behind a failure that no log has': [343_470, 343_538],
   'a move ends the replica on which an adopted cell runs': [344_329],
+  'a kernel with one replica hibernates before a third host is up': [807_620_245],
 }).flat();
 const NEW_SITE_REGRESSIONS = Object.values({
   'two cells are suspended and resumed without end': [1_200_023],

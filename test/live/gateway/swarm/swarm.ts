@@ -944,12 +944,14 @@ export class Swarm {
     await this.#until(() => rented.size === needed, `only ${needed} machines stay rented`);
   }
 
-  /** Each kernel on hosts has three replicas, on as few hosts as that takes. */
+  /** Each kernel on hosts has all its replicas, on as few hosts as that takes. */
   async #hostsSettle(): Promise<void> {
     const { hosts, loop } = this.#controlPlane;
     const isWhole = ({ kernel }: Notebook): boolean => {
       const places = [...this.agents.groups.get(kernel)!.members.values()];
-      return places.length === 3 && places.every(({ host }) => hosts.isUp(host));
+      // A kernel that began while hosts were away has one replica, and grows only while awake.
+      const { replicas = 3 } = this.#controlPlane.table.get(kernel)?.meta ?? {};
+      return places.length === replicas && places.every(({ host }) => hosts.isUp(host));
     };
     await this.#until(() => this.#inState('open').every(isWhole), 'all kernels are whole');
     const { state } = loop.core;
