@@ -61,7 +61,7 @@ export function addServedCommands(
     selector: '.jp-DirListing-item[data-isdir="true"]',
     rank: 9,
   });
-  const caption = 'It holds one GPU until you exit it';
+  const caption = 'Its programs can use one GPU';
   launcher.add({
     command: add('gpu-terminal', 'Terminal with a GPU', openTerminal, {
       icon: lab.terminalIcon,
