@@ -41,6 +41,9 @@ test('no host is started for a cell whose kernel is too large for it', () =>
 test('a strict queue does not hold back the notebooks whose GPUs its head waits for', () =>
   run(randomRun(796_927_440)));
 
+test('cells do not wait for a queued cell that holds no memory and needs theirs', () =>
+  runWithFairShare(randomSharingRun(807_622_050)));
+
 test('reads of crashed containers do not clog the link to the store for ever', () =>
   runWithFairShare(randomSharingRun(824_063_744)));
 

@@ -71,11 +71,12 @@ export function offerAt(state: State, cell: Execution, candidate: Candidate): Of
   return { candidate, readyAt, plan, steps };
 }
 
-/** Whether a cell waits for memory on the GPU, and so will free what it holds when it ends. */
+/** Whether a cell waits for more memory on the GPU, and so will free what it holds when it ends. */
 function hasQueuedCell(state: State, { host, gpu }: Candidate): boolean {
-  return cellsOn(state, host, gpu).some(
-    ({ turn, container }) => turn?.awaitedMb && processIn(host, container)?.state !== 'parked',
-  );
+  return cellsOn(state, host, gpu).some(({ turn, container }) => {
+    const proc = turn?.awaitedMb ? processIn(host, container) : undefined;
+    return proc !== undefined && occupies(proc, gpu);
+  });
 }
 
 export function sharedPlan(candidate: Candidate, claim: MemoryClaim, isOverflow = false): Plan {
