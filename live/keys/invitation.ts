@@ -117,3 +117,12 @@ function isSame(a: string, b: string): boolean {
   const [x, y] = [Buffer.from(a), Buffer.from(b)];
   return x.length === y.length && timingSafeEqual(x, y);
 }
+
+/** The gateway's answer to a host whose key was revoked. */
+export function revoked(host: string): NbosError {
+  return new NbosError(
+    'token-invalid',
+    `the key of ${host} was revoked`,
+    "To join again, run nbos invite on the gateway's machine, and here the command that it prints.",
+  );
+}

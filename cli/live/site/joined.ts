@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { readFile, rename } from 'node:fs/promises';
+import { readFile, rename, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
@@ -10,7 +10,12 @@ import { askToJoin, withPresentPin } from '../../../live/client/ask-to-join.ts';
 import { refuseNewer } from '../../../live/files/format-version.ts';
 import { writeWhole } from '../../../live/files/write-whole.ts';
 import { HOST_KEYS_FORMAT, type HostKeys } from '../../../live/keys/host-keys.ts';
-import { INVITATION, type Invitation, readInvitation } from '../../../live/keys/invitation.ts';
+import {
+  INVITATION,
+  type Invitation,
+  readInvitation,
+  revoked,
+} from '../../../live/keys/invitation.ts';
 import { keyPair } from '../../../live/keys/keys.ts';
 import { readJson } from '../../../traces/files/config.ts';
 import { type Arguments, printNote, textOf } from '../../arguments.ts';
@@ -60,7 +65,9 @@ export async function joinedArguments(
   const ways = [invitation, before?.gateway].filter((way) => way !== undefined);
   for (const way of ways)
     try {
-      gateway = await fetchSite(folder, way, host, way !== invitation);
+      gateway = await (way === invitation
+        ? accept(folder, way, host)
+        : fetchSite(folder, way, host, true));
       if (way === invitation) flags = {};
       break;
     } catch (error) {
@@ -150,6 +157,17 @@ function flagsToKeep(given: Arguments): Arguments {
   return Object.fromEntries(
     flags.map(([name, value]) => [name, PATHS.includes(name) ? resolve(String(value)) : value]),
   );
+}
+
+/** Joins with an invitation. A host that was removed from the site needs a new key for that. */
+async function accept(folder: string, invitation: Invitation, host: string): Promise<Invitation> {
+  try {
+    return await fetchSite(folder, invitation, host, false);
+  } catch (error) {
+    if (!(error instanceof NbosError) || error.message !== revoked(host).message) throw error;
+    await rm(join(folder, 'host.key'));
+    return fetchSite(folder, invitation, host, false);
+  }
 }
 
 /** Fetches and stores the keys and site file. Returns the credentials for the next fetch. */

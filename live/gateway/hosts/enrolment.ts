@@ -8,6 +8,7 @@ import {
   hasTicket,
   type JoinAnswer,
   type JoinRequest,
+  revoked,
   ticketOf,
 } from '../../keys/invitation.ts';
 import { InvitationList } from '../../keys/invitation-list.ts';
@@ -121,12 +122,4 @@ export class Enrolment {
     await allow(keysFolder, host, key);
     log.info({ host }, 'a host has joined by invitation');
   }
-}
-
-function revoked(host: string): NbosError {
-  return new NbosError(
-    'token-invalid',
-    `the key of ${host} was revoked`,
-    "To join again, delete joined/ in the host's data directory and use a new invitation.",
-  );
 }

@@ -5,9 +5,10 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { joinedArguments } from '../../../cli/live/site/joined.ts';
 import { askToJoin, withPresentPin } from '../../../live/client/ask-to-join.ts';
 import { Enrolment, type EnrolmentOptions } from '../../../live/gateway/hosts/enrolment.ts';
-import { invitationSecret, pinOf } from '../../../live/keys/invitation.ts';
+import { invitationSecret, invitationText, pinOf } from '../../../live/keys/invitation.ts';
 import { InvitationList } from '../../../live/keys/invitation-list.ts';
 import { AllowList, newKeyPair, revoke } from '../../../live/keys/keys.ts';
 import { testWithPart } from '../../skip.ts';
@@ -67,6 +68,25 @@ test('an invitation can be withdrawn, and brings no revoked host back', async ()
   for (const id of ['h2', 'renamed'])
     assert.match((await errorOf(joins(id, second))).message, /revocation of a host/);
   await joins('h2', await invite(3));
+});
+
+test('a removed host joins again with a new invitation, and with a new key', async () => {
+  const { keysFolder, enrolment, invite } = gatewayIn('rejoining');
+  const http = await served({ enrolment });
+  const keyAfterJoining = async (hours: number) => {
+    const text = invitationText({ url: http.server.url, secret: (await invite(hours)).secret });
+    await joinedArguments({ data: join(top, 'gpu2'), host: 'gpu2', quiet: true }, text);
+    return new AllowList(keysFolder).keyOf('gpu2');
+  };
+  try {
+    const first = await keyAfterJoining(1);
+    assert.is(await keyAfterJoining(2), first);
+    await revoke(keysFolder, 'gpu2');
+    const second = await keyAfterJoining(3);
+    assert.ok(second !== undefined && second !== first);
+  } finally {
+    await http.stop();
+  }
 });
 
 testWithPart(test, NO_OPENSSL, "a host follows its gateway's new certificate only", async () => {
