@@ -84,18 +84,26 @@ export class HostAccounts {
   }
 
   async #conflictOf({ name, uid, groupNames = {} }: Account): Promise<AccountTrouble | undefined> {
-    const refusal = (number: string, owner: string, command: string): AccountTrouble => ({
-      what: `${this.#host} starts no kernel for ${name}, whose ${number} belongs to ${owner} there`,
-      advice: `On ${this.#host}, give ${owner} a number that the site does not use, with its files: sudo ${command} NUMBER ${owner}`,
-      isRefused: true,
-    });
+    const conflicts: { what: string; command: string }[] = [];
+    const add = (number: string, owner: string, command: string): void => {
+      conflicts.push({
+        what: `${number} belongs to ${owner}`,
+        command: `sudo ${command} NUMBER ${owner}`,
+      });
+    };
     const owner = await this.#database.user(uid);
     const isOwn = owner === undefined || withoutDomain(owner.name) === withoutDomain(name);
     if (!isOwn && (await this.#database.user(name))?.uid !== uid)
-      return refusal(`uid ${uid}`, owner.name, 'usermod --uid');
+      add(`uid ${uid}`, owner.name, 'usermod --uid');
     const here = await this.#database.groupNames(Object.keys(groupNames).map(Number));
-    const [gid, group] = Object.entries(here).find(([id, its]) => groupNames[+id] !== its) ?? [];
-    return group === undefined ? undefined : refusal(`gid ${gid}`, group, 'groupmod --gid');
+    for (const [gid, group] of Object.entries(here))
+      if (groupNames[+gid] !== group) add(`gid ${gid}`, group, 'groupmod --gid');
+    if (conflicts.length === 0) return undefined;
+    return {
+      what: `${this.#host} starts no kernel for ${name}, whose ${conflicts[0]!.what} there`,
+      advice: `On ${this.#host}, assign numbers that the site does not use, also to the files: ${conflicts.map(({ command }) => command).join('; ')}`,
+      isRefused: true,
+    };
   }
 
   /** Creates the account if this host lacks it. Says why not, if it still does. */

@@ -76,6 +76,12 @@ test('a gid that has another name is refused too', async () => {
   assert.match(await refusalOf(accounts.admit(BOB)), 'whose gid 3000 belongs to payroll there');
 });
 
+test('the advice names every number that has to change', async () => {
+  const { accounts } = machine({ carl: 1002 }, { 1002: 'carl' });
+  await refusalOf(accounts.admit(BOB));
+  assert.match((await accounts.troubles())[0]!.advice, /usermod --uid .*; sudo groupmod --gid/);
+});
+
 test('an alias, and a name with a domain, are the same person', async () => {
   for (const users of [{ robert: 1002, bob: 1002 }, { 'Bob@example.org': 1002 }])
     assert.is(await machine(users).accounts.admit(BOB), BOB);
