@@ -251,6 +251,8 @@ export interface ContainerStarted {
   container: number;
   /** only the replica's log has started so far, which does not show that the host works */
   isLogOnly?: true;
+  /** the replica ran the kernel's latest cell, perhaps before its host was lost and came back */
+  isExecutor?: true;
 }
 /** The container never started. */
 export interface ContainerFailed {

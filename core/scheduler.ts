@@ -7,7 +7,7 @@ import { awaitMemory, hurry, parked, resumed, suspensionRefused } from './cells/
 import type { Config } from './config/options.ts';
 import type { Effect } from './effects.ts';
 import { NbosError } from './errors.ts';
-import type { Event, EventKind, SessionOpened } from './events.ts';
+import type { ContainerStarted, Event, EventKind, SessionOpened } from './events.ts';
 import { setPrompt } from './fair-share/prompts.ts';
 import { armTurnTimer, setShare, turnTimerFired } from './fair-share/ranks.ts';
 import { noteKept } from './gpus/processes.ts';
@@ -89,8 +89,7 @@ const HANDLERS: Handlers = {
     if (session.active === -1) closeSession(state, session);
   },
   'cell-submitted': (state, event) => submit(state, event),
-  'container-started': (state, { container, isLogOnly }) =>
-    containerStarted(state, container, isLogOnly),
+  'container-started': (state, event) => containerStarted(state, event),
   'container-failed': (state, { container: id }) => {
     const container = state.containers.get(id);
     if (container?.state !== 'starting') return;
@@ -191,7 +190,8 @@ function openSession(state: State, event: SessionOpened): void {
   armReclamation(state, session);
 }
 
-function containerStarted(state: State, id: number, isLogOnly = false): void {
+function containerStarted(state: State, event: ContainerStarted): void {
+  const { container: id, isLogOnly, isExecutor } = event;
   const container = state.containers.get(id);
   // A prewarmed process has no log, so it starts on a full disk too.
   if (container !== undefined && container.role !== 'pool' && !isLogOnly)
@@ -205,6 +205,11 @@ function containerStarted(state: State, id: number, isLogOnly = false): void {
   const session = state.sessions[container.session]!;
   const migration = migrationOf(session, id);
   startSucceeded(session, container.host);
+  // A host that returns may fill another replica slot than it had.
+  if (isExecutor && migration === undefined) {
+    session.lastReplica = container.replica;
+    session.lastContainer = id;
+  }
   if (container.role === 'execution') markActive(state, session);
   else if (migration === undefined) replicaStarted(state, session, container);
   else moveStarted(state, session, migration);

@@ -282,6 +282,12 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
     });
   for (const { id, state, gpus, note } of hosts)
     if (state === 'failing') faults.push({ what: `Kernels do not start on ${id}:`, advice: note });
+    else if (state === 'suspect')
+      faults.push({
+        what: `Host ${id} does not answer.`,
+        advice:
+          'Cells that run there are paused. Check its network: restarting its agent would end them.',
+      });
     else if (state !== 'lost' && note !== '' && gpus.some((gpu) => gpu.isExcluded))
       faults.push({ what: `Not all GPUs of ${id} can be used:`, advice: `${note}.` });
   for (const { name, kernel } of notebooks)

@@ -576,7 +576,9 @@ export class Admin {
 
   workspaceSights(mark: string): Promise<HostSight[]> {
     const { controlPlane, links } = this.#options;
-    const up = controlPlane.hosts.all().filter(({ id }) => controlPlane.hosts.isUp(id));
+    const up = controlPlane.hosts
+      .all()
+      .filter(({ id, isSuspect }) => controlPlane.hosts.isUp(id) && !isSuspect);
     const checks = up.map(async ({ id: host }): Promise<HostSight> => {
       try {
         const answer = await links.request(host, { t: 'see-workspace', mark }, SIGHT_MS);

@@ -31,7 +31,13 @@ import { Pools } from './hosts/prewarm-pools.ts';
 import type { KnownHosts, Provisioner } from './hosts/provisioner.ts';
 import { Provisioning } from './hosts/provisioning.ts';
 import { reportGpuMemory } from './hosts/shared-gpus.ts';
-import { type GiveUp, isAwaited, outageNotice } from './hosts/silence.ts';
+import {
+  type GiveUp,
+  isAwaited,
+  minorityNotice,
+  outageNotice,
+  runningOn,
+} from './hosts/silence.ts';
 import { TimeLimits } from './hosts/time-limits.ts';
 import { type ArchivedFile, ArchivedKernels } from './kernel-control/archived.ts';
 import { forkKernel } from './kernel-control/forks.ts';
@@ -137,6 +143,7 @@ export class ControlPlane {
   moveEveryCell = false;
   readonly #gpuReturns: GpuReturns;
   readonly #cells: Cells;
+  readonly #reconciler: Reconciler;
   readonly #cellLimits: CellLimits;
   readonly #timeLimits: TimeLimits;
   readonly #refusals: Refusals;
@@ -245,7 +252,9 @@ export class ControlPlane {
       allowance,
       {
         outage: (kernel) =>
-          base.isOutOfReach(kernel) ? outageNotice({ limits, hosts }, kernel) : '',
+          base.isOutOfReach(kernel)
+            ? outageNotice({ limits, hosts }, kernel)
+            : minorityNotice(hosts, kernel),
         renting: () => provisioning.stoppedNotice,
       },
       options.secretsNote,
@@ -298,6 +307,7 @@ export class ControlPlane {
     });
     this.#cellLimits = new CellLimits({ ...low, cells });
     const reconciler = new Reconciler({ ...low, cells });
+    this.#reconciler = reconciler;
     this.lifecycle = new LifecycleRunner({ ...low, cells, router, reconciler });
     const parts = { ...low, cells, router, reconciler, lifecycle: this.lifecycle };
     this.#timeLimits = new TimeLimits({
@@ -346,6 +356,11 @@ export class ControlPlane {
     return {
       awaits: (host, silentMs) => isAwaited(this, host, silentMs, this.#giveUp),
       checked: () => this.gaps.check(),
+      // Only the executor reports that it has declined a cell, so ask the other replicas.
+      suspected: ({ id }) => {
+        for (const kernel of runningOn(this.table, id))
+          if (!kernel.hasOneLog) this.#reconciler.requestReport(kernel);
+      },
       isRecovered: () => this.recovery.isDone,
       accepts: (host) => this.provisioning.accepts(host),
       isOwn: (host) => this.provisioning.isOwn(host),

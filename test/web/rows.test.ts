@@ -197,6 +197,10 @@ test('a system without a host in service is not in order', () => {
   assert.equal(faultsOf([hostIn('unused'), hostIn('up')], []), []);
 });
 
+test('a host that misses heartbeats is a fault', () => {
+  assert.match(faultsOf([hostIn('up'), hostIn('suspect')], [])[0]!.what, 'does not answer');
+});
+
 test('a GPU that is out of use is a fault, with its reason', () => {
   const gpus = [{ host: 'up', gpu: 0, totalMb: 0, isExcluded: true, holders: [] }];
   const [fault] = faultsOf([{ ...hostIn('up'), gpus, note: 'a process holds GPU 0' }], []);

@@ -127,7 +127,7 @@ export class Reconciler {
   }
 
   /**
-   * Requeues a cell that the gateway thinks is running, but that its replica reports as declined.
+   * Requeues a cell that the gateway thinks is running, but that the log shows as declined.
    * This happens when the replica's `yielded` notice is lost with a connection, perhaps together
    * with the notice of its start.
    */
@@ -135,7 +135,10 @@ export class Reconciler {
     const isProposed = (each: Cell): boolean =>
       each.attempt > 0 && each.ticket > 0 && each !== kernel.line.deferred;
     const cell = kernel.running ?? kernel.waiting().find(isProposed);
-    if (cell?.executor !== member || nextAttempt <= cell.attempt) return;
+    if (cell === undefined || nextAttempt <= cell.attempt) return;
+    // The executor's own notice, which says more, may still be on its way.
+    const host = kernel.members.get(cell.executor)?.host ?? '';
+    if (cell.executor !== member && this.#options.isHeard(host)) return;
     // The usual reason is the need for GPUs, which must not make the cell leave this replica.
     const gpus = cell.submit.onDemand && cell.devices.length === 0 ? 1 : 0;
     if (open.some(({ submit, attempt }) => submit.cell === cell.cell && attempt === 0))

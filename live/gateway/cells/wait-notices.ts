@@ -52,7 +52,7 @@ interface HostNotices {
 }
 
 function backText(kernel: LiveKernel): string {
-  return `NotebookOS: this ${workOf(kernel.meta)}'s host was out of reach for a while.`;
+  return `NotebookOS: a host of this ${workOf(kernel.meta)} was out of reach for a while.`;
 }
 
 function because(why: string, hint?: string): Wait {
@@ -149,7 +149,7 @@ export class WaitNotices {
 
   #sayCutOff(kernel: LiveKernel, cell: Cell): void {
     const text =
-      `NotebookOS: this ${workOf(kernel.meta)} may still be running, but is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
+      `NotebookOS: this ${workOf(kernel.meta)} may be paused, because a host is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
     if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
     this.#send(kernel, cell, text, 'cut-off');
   }

@@ -111,6 +111,8 @@ export interface HostEvents {
   awaits(host: LiveHost, silentMs: number): boolean;
   /** All hosts have been checked for missed heartbeats. */
   checked?(): void;
+  /** The host has begun to miss heartbeats. */
+  suspected?(host: LiveHost): void;
   /** The host was silent for too long. The scheduler has already been told. */
   lost(host: LiveHost): void;
   /** Whether this gateway has taken over the kernels of the hosts that reported at its start. */
@@ -328,6 +330,7 @@ export class Hosts {
     if (host.isSuspect === on) return;
     host.isSuspect = on;
     this.#options.loop.post({ kind: 'host-suspected', host: host.number, on });
+    if (on) this.#options.events.suspected?.(host);
   }
 
   /**

@@ -12,6 +12,13 @@ import type { Hosts, LiveHost } from './hosts.ts';
 
 export type GiveUp = (kernel: LiveKernel, member: Member) => void;
 
+/** The kernels that have a running cell on the host. */
+export function runningOn(kernels: Iterable<LiveKernel>, host: string): LiveKernel[] {
+  return [...kernels].filter(
+    ({ running, members }) => members.get(running?.executor ?? -1)?.host === host,
+  );
+}
+
 /** How long a kernel waits for a replica that has been out of reach for `silentMs`. */
 export function waitMsFor(
   { loop, limits, hosts }: Uses<'loop' | 'limits'> & { hosts: Hosts },
@@ -42,9 +49,17 @@ export function outageNotice(
   if (!sitsOutOutage(kernel, Number.POSITIVE_INFINITY) || kernel.running?.ending) return '';
   const minutes = counted(Math.ceil(limits.outageWaitMs / 60_000), 'minute');
   return (
-    `${host} does not answer. It goes on if that host is back within ${minutes}. ` +
+    `${host} does not answer. The work goes on if that host is back within ${minutes}. ` +
     'Interrupt it to give it up, and to continue on another host.'
   );
+}
+
+/** Explains that a cell's host pauses it, because the other replicas are silent; '' if they are not. */
+export function minorityNotice(hosts: Hosts, { members, isPerCell }: LiveKernel): string {
+  const voters = [...members.values()].filter(({ joined }) => joined);
+  const silent = voters.map(({ host }) => host).filter((host) => !hosts.isHeard(host));
+  if (isPerCell || silent.length === 0 || silent.length * 2 < voters.length) return '';
+  return `Its kernel needs a majority of its replicas, and gets no answer from ${silent.sort().join(' and ')}. The work goes on when a majority is back.`;
 }
 
 /**

@@ -8,6 +8,7 @@ import type { LiveHost } from './hosts.ts';
 import { isShort } from './memory-plan.ts';
 import { noteText } from './note.ts';
 import type { Rental } from './rental-list.ts';
+import { runningOn } from './silence.ts';
 import { unfitNote } from './unfit-gpus.ts';
 
 /** A host's status, for the admin API. Errors are for administrators: they can quote a user's kernel. */
@@ -155,14 +156,15 @@ function noteOf(
   replicas: number,
 ): string {
   const { note, hello } = host;
-  if (host.isSuspect) return 'missed heartbeats: it gets no new work until they resume';
+  const runs = runningOn(controlPlane.table, host.id);
+  if (host.isSuspect) {
+    const waiting = runs.length === 0 ? '' : `; running cells that wait for it: ${runs.length}`;
+    return `missed heartbeats: it gets no new work until they resume${waiting}`;
+  }
   switch (state) {
     case 'drained':
       return `out of service; nbos hosts enable ${host.id} ends that`;
     case 'draining': {
-      const runs = [...controlPlane.table].filter(
-        ({ running, members }) => members.get(running?.executor ?? -1)?.host === host.id,
-      );
       if (replicas === 0) return 'is being released';
       if (runs.length > 0) return `is draining; kernels whose cells run here: ${runs.length}`;
       const kept = [...controlPlane.table]

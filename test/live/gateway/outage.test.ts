@@ -70,7 +70,7 @@ for (const hosts of [2, 3, 4]) {
     await pause(2_500);
     assert.match(
       notesOf(client, cell),
-      `${host} does not answer. It goes on if that host is back within 10 minutes`,
+      `${host} does not answer. The work goes on if that host is back within 10 minutes`,
     );
     kit.controlPlane.gone(host);
     await pause(9 * MINUTE_MS);
@@ -95,6 +95,32 @@ for (const hosts of [2, 3, 4]) {
     assert.ok(kit.agents.groups.get(id)!.log.units.has('score'));
   });
 }
+
+test('a cell on a healthy host is told that the other replicas are silent', async () => {
+  const { client, cell, host } = await train();
+  const others = kit.agents.hosts.filter((each) => each !== host);
+  for (const each of others) kit.agents.cut(each, true);
+  await pause(3_000);
+  assert.match(notesOf(client, cell), `gets no answer from ${others.join(' and ')}`);
+});
+
+for (const isExecutorFirst of [true, false])
+  test(`an idle kernel keeps its process if that host is the ${isExecutorFirst ? 'first' : 'second'} of two to return`, async () => {
+    const { id, client, cell, host } = await train();
+    kit.agents.end(id);
+    await client.reply(cell);
+    const away = [host, kit.agents.hosts.find((each) => each !== host)!];
+    for (const each of away) kit.agents.cut(each, true);
+    await pause(MINUTE_MS);
+    for (const each of isExecutorFirst ? away : away.toReversed()) {
+      kit.agents.cut(each, false);
+      kit.agents.hello(each);
+      await pause(5_000);
+    }
+    await client.reply(client.run('print 1'));
+    const { members, executor } = kit.controlPlane.table.get(id)!;
+    assert.is(members.get(executor)!.host, host);
+  });
 
 test('the cell is given up after ten minutes', async () => {
   const { client, cell, host } = await train();

@@ -48,7 +48,22 @@ export function announce(context: Context, replica: Member): void {
   const { container, ready } = replica;
   if (ready) use(context, replica);
   if (container === -1 || (!ready && kernel.isPerCell)) return;
-  notifyCore(context, { kind: ready ? 'container-started' : 'replica-recovering', container });
+  if (!ready) notifyCore(context, { kind: 'replica-recovering', container });
+  else {
+    const isExecutor = isReturningExecutor(context, replica);
+    notifyCore(context, {
+      kind: 'container-started',
+      container,
+      ...(isExecutor && { isExecutor }),
+    });
+  }
+}
+
+/** Whether the replica ran the latest cell, in a container that the scheduler has since lost. */
+function isReturningExecutor({ kernel, view }: Context, { member }: Member): boolean {
+  const { lastContainer = -1 } = view.core.sessions[kernel.session] ?? {};
+  if (kernel.isPerCell || member !== kernel.executor || lastContainer === -1) return false;
+  return !view.holds(kernel, lastContainer);
 }
 
 /** Resumes the messages, cell and restart that were waiting for a replica's process to be ready. */
