@@ -122,6 +122,33 @@ for (const isExecutorFirst of [true, false])
     assert.is(members.get(executor)!.host, host);
   });
 
+test('a replacement that fails while it joins leaves no vote behind', async () => {
+  const { id, client, cell, host } = await train({ hosts: 4 });
+  const { agents, controlPlane } = kit;
+  agents.end(id);
+  await client.reply(cell);
+  const request = agents.request.bind(agents);
+  let hasFailed = false;
+  agents.request = async (to, asked) => {
+    const answer = await request(to, asked);
+    if (asked.t !== 'change-members' || asked.add === undefined || hasFailed) return answer;
+    hasFailed = true;
+    const { member, host: at } = asked.add;
+    controlPlane.notice(
+      at,
+      { t: 'replica-failed', kernel: id, member, code: 'account-refused', message: 'refused' },
+      [],
+    );
+    return answer;
+  };
+  const { members } = controlPlane.table.get(id)!;
+  agents.kill([...members.values()].find((each) => each.host !== host)!.host);
+  await pause(5 * MINUTE_MS);
+  assert.ok(hasFailed);
+  assert.is(members.size, 3);
+  assert.equal([...agents.groups.get(id)!.addresses.keys()].sort(), [...members.keys()].sort());
+});
+
 test('the cell is given up after ten minutes', async () => {
   const { client, cell, host } = await train();
   kit.agents.kill(host);

@@ -163,10 +163,9 @@ export function failed(
   // While a kernel with one replica moves or grows, its group has two voters. Without this log the
   // other would never have a majority again, so the log stays until its member is removed.
   const voters = othersOf(context, replica).filter(({ joined }) => joined);
-  if (
-    mayVote &&
-    (kernel.hasOneLog ? voters.length > 0 : voters.length === 1 && !kernel.isPerCell)
-  ) {
+  // In a larger group, a vote that the gateway forgot would count against every later majority.
+  const needsRemoval = kernel.hasOneLog || voters.length === 1 || !replica.joined;
+  if (mayVote && needsRemoval && voters.length > 0 && !kernel.isPerCell) {
     const hasSource = voters.some(({ container }) => container !== -1);
     if (!replica.joined || (hasSource && replica.catchUp !== undefined))
       changes.push({ remove: replica, attempts: 0, isBusy: false });

@@ -99,10 +99,9 @@ function startOne(context: Context, { container, host, pooled }: Start): boolean
     else found(context, old, '', true);
     return true;
   }
-  // A failed migration's target may be a voter without the gateway knowing; see `failed`.
+  // A replica that failed while it joined may be a voter without the gateway knowing.
   const isRemoved = kernel.life.changes.some(({ add, remove }) => !add && remove === old);
-  if (isRemoved && (kernel.hasOneLog || (old?.mayVote && addresses(kernel).length === 1)))
-    return false;
+  if (isRemoved && (kernel.hasOneLog || old?.mayVote)) return false;
   if (old !== undefined) effects.push({ kind: 'discard', host, member: old.member });
   const replica = newReplica(context, host, container);
   const members = [...addresses(kernel), { member: replica.member, host }];
