@@ -18,22 +18,21 @@ import { DEBIAN_PYTHON, JUPYTER_PYTHON, missingDebianJupyter, missingJupyter } f
 const test = suite<Record<string, never>>('Jupyter servers in gateway mode');
 const TOKEN = 'of-the-server-between';
 let system: System;
+let instructions = '';
 
 test.before(async () => {
   if (missingKernel !== '') return;
   system = await System.up(NO_POOL);
-  await system.until(
-    'it has printed how to connect',
-    async () => 'JUPYTER_GATEWAY_RETRY_MAX' in printedSettings(),
-  );
+  instructions = (await system.nbos(['connect'])).stdout;
+  assert.ok('JUPYTER_GATEWAY_RETRY_MAX' in printedSettings(), instructions);
 });
 test.after(async () => {
   if (system !== undefined) assert.equal(await system.stop(), [], 'processes left behind');
 });
 
-/** What `nbos up` tells its users to set for such a server. */
+/** What `nbos connect` tells its users to set for such a server. */
 function printedSettings(): Record<string, string> {
-  const settings = system.output.matchAll(/(JUPYTER_GATEWAY_(?:ALLOWED_ENVS|RETRY_MAX))=(\S+)/g);
+  const settings = instructions.matchAll(/(JUPYTER_GATEWAY_(?:ALLOWED_ENVS|RETRY_MAX))=(\S+)/g);
   return Object.fromEntries([...settings].map(([, name, value]) => [name!, value!]));
 }
 
