@@ -477,7 +477,8 @@ export class SimCluster {
     let parkingMb = 0;
     let returningMb = 0;
     for (const { slot, state, nomination, container } of this.state.runs!.on(host.id)) {
-      const { suspension } = this.runs[slot]!;
+      // A cell that the same step has started has no run yet.
+      const suspension = this.runs[slot]?.suspension;
       if (nomination?.isDue) returningMb += processIn(host, container)?.keptMb ?? 0;
       const isParking = state === 'suspending' && suspension?.kind === 'execution-parked';
       if (isParking && slot !== run.execution) parkingMb += suspension.usedMb!;

@@ -44,6 +44,9 @@ test('a strict queue does not hold back the notebooks whose GPUs its head waits 
 test('cells do not wait for a queued cell that holds no memory and needs theirs', () =>
   runWithFairShare(randomSharingRun(807_622_050)));
 
+test('one step suspends a cell and starts another on the same host', () =>
+  runWithFairShare(randomSharingRun(89_298_379)));
+
 test('reads of crashed containers do not clog the link to the store for ever', () =>
   runWithFairShare(randomSharingRun(824_063_744)));
 
