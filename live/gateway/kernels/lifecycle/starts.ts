@@ -93,6 +93,8 @@ function startOne(context: Context, { container, host, pooled }: Start): boolean
   );
   if (old?.joined === true) {
     if (old.leaving) return false;
+    // No START is sent to a replica that was given up, until its host has reported it again.
+    if (old.givenUp && !old.isMissing) return false;
     // Reuse the host's old replica, which has its log or may yet start: nothing is copied.
     old.container = container;
     if (old.founders === undefined) announce(context, old);
