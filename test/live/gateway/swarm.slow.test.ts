@@ -110,16 +110,16 @@ for (const extra of ['outages', 'closed ports', 'a removed host'] as const)
   test(`it holds on a new site with ${extra}`, () =>
     liveAll(seedsWith(Math.ceil(SEEDS / 10), []), 'new', extra));
 
-withFixedSeeds('a cell is placed on a host whose port has just opened again', () =>
-  liveAll([89_297_865], 'new', 'closed ports'),
-);
-
 for (const extra of ['joining hosts', 'a failing cloud'] as const)
   test(`it holds on a growing site with ${extra}`, () =>
     liveAll(seedsWith(Math.ceil(SEEDS / 10), GROWTH_REGRESSIONS), 'new', extra));
 
 /** These would take most of the time of a batch of fresh seeds, and find nothing new. */
 const withFixedSeeds = process.env['NBOS_SEED'] ? test.skip : test;
+
+withFixedSeeds('a cell is placed on a host whose port has just opened again', () =>
+  liveAll([89_297_865], 'new', 'closed ports'),
+);
 
 withFixedSeeds('cells of a new site share GPUs and take turns, and kernels hibernate', async () => {
   let history = '';
