@@ -64,7 +64,7 @@ export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPa
       {rows.length === 0 && !isPast && (
         <p class="empty">
           You have no open notebook. In JupyterLab, choose the “NotebookOS” kernel.{' '}
-          <code>nbos up</code> prints other ways to connect.
+          <code>nbos connect</code> prints other ways to connect.
         </p>
       )}
       {rows.length > 0 && shown.length === 0 && <p class="empty">No notebooks match.</p>}

@@ -130,26 +130,32 @@ async function playAndWrite(
   const started = performance.now();
   const counts = await play(given, played);
   const seconds = (performance.now() - started) / 1000;
-  if (stop.signal.aborted)
-    throw new NbosError(
-      'interrupted',
-      'the replay was stopped and its sessions closed',
-      `Nothing was written to ${out}.`,
-    );
   const source = { path: resolve(demandedText(given, 'trace')), import: importRequest(given) };
   const speeds = { speed: speedOf(given), rates: clock.changes };
-  const { summary, warnings } = await writeRun({
-    folder: out,
-    replace: isSet(given, 'replace'),
-    journal: partsSince(await client.journal(), began),
-    name: trace.name,
-    warnings: [...played.warnings],
-    notebooks: sessions.length,
-    provenance: {
-      source: { ...source, ...speeds, sessions: sessions.length, traceHash: trace.hash },
-      replay: { ...counts, seconds, modelGb: numberOf(given, 'model-gb') },
-    },
-  });
+  const write = async (folder: string): ReturnType<WriteRun> =>
+    writeRun({
+      folder,
+      replace: isSet(given, 'replace'),
+      journal: partsSince(await client.journal(), began),
+      name: trace.name,
+      warnings: [...played.warnings],
+      notebooks: sessions.length,
+      provenance: {
+        source: { ...source, ...speeds, sessions: sessions.length, traceHash: trace.hash },
+        replay: { ...counts, seconds, modelGb: numberOf(given, 'model-gb') },
+      },
+    });
+  if (stop.signal.aborted) {
+    // `out` stays free, so that the same command can be run again.
+    const partial = `${resolve(out)}-partial`;
+    played.warn('the replay was stopped before the end of the trace');
+    const hint = await write(partial).then(
+      () => `Reports of the part that ran are in ${partial}.`,
+      ({ message }) => `Nothing was written: ${message}.`,
+    );
+    throw new NbosError('interrupted', 'the replay was stopped and its sessions closed', hint);
+  }
+  const { summary, warnings } = await write(out);
   warnings.forEach(played.warn);
   const compared = isSet(given, 'compare') ? await comparison(out, warnings) : undefined;
   printResult(

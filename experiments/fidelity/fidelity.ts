@@ -9,7 +9,7 @@ import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
-import { fittedLatencies, withoutTransfers } from './fitted.ts';
+import { fittedLatencies, parkingWarnings, withoutTransfers } from './fitted.ts';
 import { samplesOfRecord, summaryOfRecord } from './from-record.ts';
 import {
   historyOf,
@@ -59,7 +59,7 @@ export interface Fidelity {
    * scheduling decisions; '' if it did.
    */
   readonly note: string;
-  /** how the simulated site differs from the live one */
+  /** how the simulated site differs from the live one, and which fitted times are uncertain */
   readonly warnings: readonly string[];
   readonly fitted: PartialConfig;
   readonly seeds: number;
@@ -112,7 +112,9 @@ export async function fidelityOf(
           `all kernels are simulated with replicas=${cluster.replicas}, because no more hosts can hold the largest one`,
         ];
   const run: RecordedRun = { part, cluster, measured, memory, trace, loop, seeds, signal };
-  const fitted = fittedLatencies(measured.samples());
+  const samples = measured.samples();
+  const fitted = fittedLatencies(samples);
+  warnings.push(...parkingWarnings(samples));
   const simulated = await simulations(run, fitted);
   const headlines = headlinesOf(MEASURES, live, simulated);
   const heldOut = await heldOutOf(run);
@@ -283,7 +285,7 @@ export function fidelityText(fidelity: Fidelity): string {
   const verdict = isSame ? `${checked}: the same effects as in the live run` : note;
   const many = `simulated: median, least and most of ${seeds} seeds`;
   const warnings = fidelity.warnings.map((each) => `warning: ${each}\n`).join('');
-  return `${shownTable(headlines)}${others}\n${many}\n${verdict}\n${warnings}`;
+  return `${shownTable(headlines)}${others}\n${many}\n${verdict}\n${fidelityWords(headlines)}\n${warnings}`;
 }
 
 export const FIDELITY_HEADS = ['measure', 'live', 'simulated', 'over seeds', 'error'];

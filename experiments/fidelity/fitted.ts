@@ -1,4 +1,5 @@
 import type { PartialConfig, Quantiles } from '../../core/config/options.ts';
+import { counted } from '../../core/text.ts';
 import { mean, quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
 import type { StepSamples } from './step-samples.ts';
 
@@ -121,4 +122,18 @@ function gpuTimes(samples: StepSamples): PartialConfig {
     rebuildMs: median(samples.rebuild),
   };
   return Object.fromEntries(Object.entries(times).filter(([, ms]) => ms !== undefined));
+}
+
+/** With fewer measurements, one slow parking can decide the median. */
+const ENOUGH_PARKINGS = 10;
+
+/** Warns if the simulated times for parking and restoring rest on few measurements. */
+export function parkingWarnings(samples: StepSamples): string[] {
+  const count = samples.park.length + samples.restore.length + samples.parkAndRestore.length;
+  if (count === 0 || count >= ENOUGH_PARKINGS) return [];
+  const { parkMs = 0, unparkMs = 0 } = gpuTimes(samples);
+  const seconds = ((parkMs + unparkMs) / 1000).toFixed(1);
+  return [
+    `the ${seconds} s for parking and restoring come from only ${counted(count, 'measurement')}, so simulated waits are uncertain. Replay more users, or at a lower speed`,
+  ];
 }

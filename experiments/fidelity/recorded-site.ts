@@ -28,7 +28,10 @@ export function clusterOf({ start, config, events }: JournalPart): PartialConfig
     maxHosts: 1,
   }));
   // A live site starts kernels with fewer replicas until more hosts have joined.
-  return { hosts, replicas: Math.min(config.replicas, hosts), ...(isDescribed && { hostTypes }) };
+  const opened = events.filter((event) => event.kind === 'session-opened');
+  const isSingle = hosts < config.replicas && opened.every(({ replicas }) => replicas === 1);
+  const replicas = isSingle ? 1 : Math.min(config.replicas, hosts);
+  return { hosts, replicas, ...(isDescribed && { hostTypes }) };
 }
 
 /**

@@ -117,6 +117,8 @@ export interface StartWorkload {
   speed: number;
   /** what becomes of cells that need more GPUs than a host has; `error` when left out */
   oversize?: Oversize;
+  /** GB that each notebook allocates on a real GPU; by default what the trace says */
+  modelGb?: number;
 }
 
 /**
@@ -146,6 +148,8 @@ export interface SyntheticTrace {
   hours: number;
   /** factor that scales the simulated users' think time between cells; 1 is the usual time */
   pauses: number;
+  /** `sessions` students follow one lesson on each day of `hours` */
+  profile?: 'class-lesson';
 }
 
 /** The result of validating a trace with `nbos trace check`. */

@@ -43,7 +43,7 @@ groups:
           summary: Host {{ $labels.host }} stopped sending heartbeats. Its notebooks continue on other hosts.
           runbook: >-
             Is the machine up, and does its agent run? Start the agent with its old data directory, and
-            its replicas catch up. If the machine is gone for good: `nbos hosts revoke {{ $labels.host }}`.
+            its replicas catch up. If the machine is gone for good: `nbos hosts remove {{ $labels.host }}`.
 
       - alert: NbosHostAbsent
         expr: nbos_host_absent == 1
@@ -53,7 +53,7 @@ groups:
           summary: Host {{ $labels.host }} has not connected since the gateway started.
           runbook: >-
             Is the machine up, and does its agent run? After a power cut, check its mounts.
-            If the machine is gone for good: `nbos hosts revoke {{ $labels.host }}`.
+            If the machine is gone for good: `nbos hosts remove {{ $labels.host }}`.
 
       - alert: NbosRentedMachineNotReleased
         expr: nbos_rented_machines{state="releasing"} > 0

@@ -100,7 +100,7 @@ services:
       - --network=${NBOS_NETWORK:-nbos}
       - --store=${NBOS_STORE:-redis://store:6379/0/nbos}
       - --workspace=/srv/notebooks
-      # An update lets cells finish and kernels move first.
+      # An update waits 20 s for cells to finish and kernels to move. It ends longer cells and jobs.
       - --set=handOverMs=20000
     environment:
       # By these NVIDIA's toolkit lets a container run nvidia-smi; other nodes ignore them.

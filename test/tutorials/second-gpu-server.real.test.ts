@@ -48,6 +48,9 @@ async function follow(first: Server, second: Server): Promise<void> {
   assert.not.match(await first.run('nbos hosts'), 'gpu2');
   assert.match(await first.ask(ann, 'GET /api/contents/ann/.env'), 'KEY=1');
   assert.match(await first.ask(ann, 'GET /api/contents/ann/disk/table'), 'rows');
+
+  await second.run(/echo NBOS_INVITATION=.*/.exec(await first.run('nbos invite'))![0]);
+  await first.until('nbos hosts | grep "gpu2 *up"');
 }
 
 testWithPart(test, missingServer, 'as printed, and a notebook moves there and back', () => {

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import type { Oversize, TraceCheck } from '../../live/api/workload-types.ts';
+import type { Oversize, SyntheticTrace, TraceCheck } from '../../live/api/workload-types.ts';
 import { workloadNameOf } from './names.ts';
 import {
   check,
@@ -14,9 +14,13 @@ import {
 import { Speed } from './speed.tsx';
 
 const wanted = signal({ trace: '', name: '', speed: 60, oversize: 'clip' as Oversize });
-const madeUp = signal({ sessions: 10, hours: 3, pauses: 1 });
+/** 0 while the field is empty */
+const modelGb = signal(0);
+const LESSON: SyntheticTrace = { sessions: 6, hours: 24, pauses: 1, profile: 'class-lesson' };
+const madeUp = signal(LESSON);
 
 const PRESETS = {
+  'A class on one lesson': LESSON,
   'A few users, three hours': { sessions: 10, hours: 3, pauses: 1 },
   'A few users, short pauses': { sessions: 10, hours: 3, pauses: 0.2 },
   'A working day': { sessions: 48, hours: 17.5, pauses: 1 },
@@ -48,7 +52,8 @@ export function Start() {
   const begin = async (event: Event): Promise<void> => {
     event.preventDefault();
     const form = event.currentTarget as HTMLElement;
-    if (!(await start(wanted.value))) return;
+    const size = modelGb.value > 0 ? { modelGb: modelGb.value } : {};
+    if (!(await start({ ...wanted.value, ...size }))) return;
     isNamed = false;
     wanted.value = { ...wanted.value, trace: '', name: '' };
     form.closest('details')!.open = false;
@@ -86,6 +91,18 @@ export function Start() {
             <option value="drop">are skipped</option>
             <option value="error">cause an error</option>
           </select>
+        </label>
+        <label>
+          Model size in GB
+          <input
+            type="number"
+            min={0}
+            step="any"
+            placeholder="as in the trace"
+            onInput={({ currentTarget }) => {
+              modelGb.value = currentTarget.valueAsNumber || 0;
+            }}
+          />
         </label>
         <Speed
           speed={speed}
@@ -144,8 +161,8 @@ function Chosen() {
  */
 function MadeUp() {
   const make = async (): Promise<void> => {
-    const { sessions, hours, pauses } = madeUp.value;
-    const name = `synthetic-${sessions}-${hours}-${pauses}`;
+    const { sessions, hours, pauses, profile = 'synthetic' } = madeUp.value;
+    const name = `${profile}-${sessions}-${hours}-${pauses}`;
     if (await synthesize(name, madeUp.value)) choose(name);
   };
   return (
@@ -162,20 +179,22 @@ function MadeUp() {
           <option key={preset}>{preset}</option>
         ))}
       </select>
-      {FIELDS.map(([field, label, min]) => (
-        <label key={field}>
-          <input
-            type="number"
-            min={min}
-            step="any"
-            value={madeUp.value[field]}
-            onInput={({ currentTarget }) => {
-              madeUp.value = { ...madeUp.value, [field]: currentTarget.valueAsNumber || min };
-            }}
-          />{' '}
-          {label}
-        </label>
-      ))}
+      {FIELDS.filter(([field]) => field !== 'hours' || !madeUp.value.profile).map(
+        ([field, label, min]) => (
+          <label key={field}>
+            <input
+              type="number"
+              min={min}
+              step="any"
+              value={madeUp.value[field]}
+              onInput={({ currentTarget }) => {
+                madeUp.value = { ...madeUp.value, [field]: currentTarget.valueAsNumber || min };
+              }}
+            />{' '}
+            {label}
+          </label>
+        ),
+      )}
       <button type="button" onClick={() => void make()}>
         Generate
       </button>

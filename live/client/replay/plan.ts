@@ -29,7 +29,7 @@ export function planTensors(
   const warnings: string[] = [];
   if (gpuMb > 0 && unknown > 0)
     warnings.push(
-      `the trace gives no GPU memory for ${counted(unknown, 'session')}, so none is allocated. Give a size with nbos replay --model-gb`,
+      `the trace gives no GPU memory for ${counted(unknown, 'session')}, so none is allocated. Give a model size in the form, or with nbos replay --model-gb`,
     );
   if (tooLarge > 0)
     warnings.push(

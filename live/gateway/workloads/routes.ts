@@ -20,6 +20,7 @@ export const START = z.strictObject({
   trace: z.string().max(100),
   speed: SPEED,
   oversize: z.enum(['error', 'drop', 'clip']).exactOptional(),
+  modelGb: z.number().positive().max(1_000).exactOptional(),
 });
 export const CHANGE = z.strictObject({
   speed: SPEED.exactOptional(),
@@ -30,6 +31,7 @@ export const SYNTHETIC = z.strictObject({
   sessions: z.number().int().min(1).max(10_000),
   hours: z.number().min(1).max(719),
   pauses: z.number().min(0).max(1_000),
+  profile: z.literal('class-lesson').exactOptional(),
 });
 const ROW = z.object({
   letters: z.string().max(CHART_COLUMNS),

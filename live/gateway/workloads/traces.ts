@@ -83,9 +83,11 @@ export class Traces {
   }
 
   /** Generates a synthetic trace modelled on published ones. */
-  synthesize(name: string, { sessions, hours, pauses }: SyntheticTrace): Promise<TraceCheck> {
+  synthesize(name: string, trace: SyntheticTrace): Promise<TraceCheck> {
+    const { sessions, hours, pauses, profile } = trace;
     const { program, limits } = this.#options;
     const wanted = ['--sessions', sessions, '--hours', hours, '--gap-factor', pauses].map(String);
+    if (profile !== undefined) wanted.push('--profile', profile);
     return this.#add(name, async (part) => {
       const words = ['trace', 'synthesize', ...wanted, '--out', part, '--json'];
       await program.output(words, limits.traceCheckMs);

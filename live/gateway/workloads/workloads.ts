@@ -111,7 +111,8 @@ export class Workloads {
    * Starts a process that replays a trace.
    * @throws NbosError change-refused, file-not-found
    */
-  async start({ name, trace, speed, oversize = 'error' }: StartWorkload): Promise<Workload> {
+  async start(wanted: StartWorkload): Promise<Workload> {
+    const { name, trace, speed, oversize = 'error', modelGb } = wanted;
     const path = await this.traces.pathOf(trace);
     if (this.#entries.has(name))
       throw new NbosError(
@@ -136,6 +137,7 @@ export class Workloads {
       name,
       '--oversize',
       oversize,
+      ...(modelGb === undefined ? [] : ['--model-gb', String(modelGb)]),
     ];
     const pid = program.start(
       [...play, '--out', join(folder, 'run'), '--replace', '--compare', '--quiet'],

@@ -1,5 +1,5 @@
 // time-limit: 240 s
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -96,6 +96,8 @@ testWithPart(
       await workloads.change('long', { isStopped: true });
       await workloads.until('long', 'is stopped', ({ state }) => state === 'stopped');
       assert.equal((await system.status()).kernels, []);
+      const partial = join(system.data, 'gateway/workloads/long/run-partial/run.json');
+      assert.match(readFileSync(partial, 'utf8'), 'the replay was stopped');
       const pid = Number(player.split('/')[1]);
       await system.until('its player ends', async () => !isAlive(pid));
     } finally {

@@ -27,7 +27,7 @@ export async function replayFromPage(server: Server): Promise<void> {
     await page.goto(`https://127.0.0.1:8443/?token=${token}`);
     await page.getByText('Replay a trace').click();
     await button('Generate').click();
-    await page.getByText(/^10 notebooks run \d+ cells/).waitFor();
+    await page.getByText(/^6 notebooks run \d+ cells/).waitFor();
     const file = { name: 'jobs.csv', mimeType: 'text/csv', buffer: Buffer.from(JOBS) };
     await page.locator('input[type=file]').setInputFiles(file);
     await page.getByText(/^3 notebooks run 3 cells/).waitFor();

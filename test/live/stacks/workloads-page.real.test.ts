@@ -38,6 +38,10 @@ testWithPart(test, missing, 'an admin plays a workload, and changes and stops it
     await page.getByText('This trace cannot be replayed.').waitFor();
     assert.ok(await button('Start').isDisabled());
     await button('Generate').click();
+    await page.getByText(/^6 notebooks run \d+ cells/).waitFor();
+    await page.getByLabel('Synthetic trace preset').selectOption('A few users, three hours');
+    await page.getByLabel('Model size in GB').fill('0.5');
+    await button('Generate').click();
     const name = page.getByRole('textbox', { name: 'Name' });
     await name.fill('demo');
     await page.getByText(/^10 notebooks run \d+ cells in 3 h\.$/).waitFor();
