@@ -21,6 +21,9 @@ export class Machine implements GpuAccess {
   readonly enforced = 'none';
   readonly reason = '';
   readonly processes = new Map<string, TorchProcess>();
+  /** How long the memory of an ended process stays in use. */
+  exitMs = 0;
+  readonly #exiting = new Set<{ gpu: number; mb: number }>();
   readonly #losses: Losses;
 
   constructor(memoryMb: readonly number[], losses: Partial<Losses> = {}) {
@@ -42,7 +45,19 @@ export class Machine implements GpuAccess {
 
   #shownFreeOn(gpu: number): number {
     const usedMb = [...this.processes.values()].reduce((sum, each) => sum + each.mbOn(gpu), 0);
-    return this.usableOn(gpu) + this.#losses.unusableMb - usedMb;
+    const exitingMb = [...this.#exiting].reduce(
+      (sum, each) => sum + (each.gpu === gpu ? each.mb : 0),
+      0,
+    );
+    return this.usableOn(gpu) + this.#losses.unusableMb - usedMb - exitingMb;
+  }
+
+  beginExit(id: string): void {
+    const proc = this.processes.get(id);
+    if (proc === undefined || this.exitMs === 0) return;
+    const memory = { gpu: proc.gpu, mb: proc.mbOn(proc.gpu) };
+    this.#exiting.add(memory);
+    setTimeout(() => this.#exiting.delete(memory), this.exitMs);
   }
 
   #outsideOn(gpu: number): number {

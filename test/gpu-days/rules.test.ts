@@ -78,6 +78,16 @@ test('the cache of an oversized batch is not owed, and a smaller batch is an ord
   assert.equal(site.seen, ['error 0', 'trim 0']);
 });
 
+test('an allocation waits for a neighbour that takes seconds to exit, and ends no other', async () => {
+  const { site, ann, bob } = await server([8_192], false);
+  const cy = await site.open();
+  site.machine.exitMs = 3_000;
+  await ann.run([load(3_000)]);
+  await cy.run([load(200)]);
+  assert.ok(await bob.run([load(6_000)]));
+  assert.equal(site.seen, ['end 0']);
+});
+
 test('a newcomer is capped at what a running cell books', async () => {
   const { site, train, ann, bob } = await server();
   await train(ann, [load(200)], { need: vectorForGpus(500) });

@@ -436,6 +436,7 @@ export class Kernel {
     assert.not.ok(this.#person.isPinned, 'a pinned process was ended');
     this.#note(why);
     this.#savedMb ||= this.process.modelMb;
+    this.#site.machine.beginExit(`${this.session}`);
     this.process = this.#newProcess();
     this.devices.unbind();
   }

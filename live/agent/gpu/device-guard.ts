@@ -119,6 +119,7 @@ export class DeviceGuard {
     const unbind = (ended?: Promise<unknown>): void => {
       this.#freed.expect(resident(), own(), ended);
       this.#freed.expectExit(gpus.possiblyUsedBy(kernel), ended);
+      this.#meter.expectExit(kernel, this.#limits.gpuFreeMs);
       gpus.unbind(kernel);
       permissions.processEnds(kernel);
       uses.processEnds(kernel);

@@ -48,6 +48,8 @@ export class GpuMeter {
   /** False while the driver does not answer. The last reading then stays in use. */
   isCurrent = false;
   #failures = 0;
+  /** Ended processes whose memory is still in use, with the outside memory before they ended. */
+  #exits: { kernel: string; gpu: number; outsideMb: number; until: number }[] = [];
   /** The least that a PyTorch process here has held beyond its allocator's memory. */
   contextMb: number | undefined;
 
@@ -62,6 +64,22 @@ export class GpuMeter {
     if (readings === undefined) return;
     this.#earlier = this.#readings;
     this.#readings = readings;
+    this.#exits = this.#exits.filter(({ kernel, gpu, outsideMb, until }) => {
+      const reading = readings[gpu];
+      if (reading === undefined || performance.now() >= until) return false;
+      return this.heldMb(kernel, gpu) > 0 || this.#outsideMb(gpu, reading) > outsideMb;
+    });
+  }
+
+  /** Keeps the memory of the kernel's ending process from counting as an outside program's. */
+  expectExit(kernel: string, limitMs: number): void {
+    const until = performance.now() + limitMs;
+    for (const [gpu, { outsideMb }] of this.gpus().entries())
+      if (this.heldMb(kernel, gpu) > 0) this.#exits.push({ kernel, gpu, outsideMb, until });
+  }
+
+  awaitsExit(gpu: number): boolean {
+    return this.#exits.some((each) => each.gpu === gpu);
   }
 
   /** Updates a kernel's peak from the last reading, and returns its memory on all GPUs. */
@@ -169,6 +187,7 @@ export class GpuMeter {
       // In a single reading, a kernel that is just exiting looks like an outside program.
       outsideMb: Math.min(
         ...[reading, this.#earlier[gpu] ?? reading].map((each) => this.#outsideMb(gpu, each)),
+        ...this.#exits.filter((each) => each.gpu === gpu).map((each) => each.outsideMb),
       ),
       isExclusive: this.whyWhole(gpu) !== undefined,
       contextMb: this.contextMb,

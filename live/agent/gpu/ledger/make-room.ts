@@ -121,7 +121,8 @@ function advance(
   if (lease !== undefined) lease.room = { needMb, until: performance.now() + BOOKED_MS };
   gpus.requests.perform(kernel, steps);
   if (steps.length > 0) return 'giving-way';
-  return heldMb + meter.freeMb(gpu) >= needMb ? 'made' : 'soon';
+  if (heldMb + meter.freeMb(gpu) >= needMb) return 'made';
+  return meter.awaitsExit(gpu) ? 'giving-way' : 'soon';
 }
 
 function fitsAfterShortCells(gpus: HostGpus, kernel: string, gpu: number, needMb: number): boolean {
