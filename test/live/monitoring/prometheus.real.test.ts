@@ -154,7 +154,7 @@ testWithPart(test, missing || missingKernel, LIVE, async () => {
     );
     const { labels, annotations } = JSON.parse(alert).alerts[0];
     assert.is(labels.host, 'h3');
-    assert.match(annotations.runbook, /nbos hosts revoke h3/);
+    assert.match(annotations.runbook, /nbos hosts remove h3/);
   } catch (error) {
     console.error(services.output);
     throw error;
