@@ -34,7 +34,7 @@ export class Machine implements GpuAccess {
 
   /** What an allocation can get. */
   freeOn(gpu: number): number {
-    return this.#shownFreeOn(gpu) - this.#losses.unusableMb;
+    return this.shownFreeOn(gpu) - this.#losses.unusableMb;
   }
 
   /** What a process can get that has the GPU to itself. */
@@ -43,7 +43,7 @@ export class Machine implements GpuAccess {
     return this.memoryMb[gpu]! - reserveMb - unusableMb - this.#outsideOn(gpu);
   }
 
-  #shownFreeOn(gpu: number): number {
+  shownFreeOn(gpu: number): number {
     const usedMb = [...this.processes.values()].reduce((sum, each) => sum + each.mbOn(gpu), 0);
     const exitingMb = [...this.#exiting].reduce(
       (sum, each) => sum + (each.gpu === gpu ? each.mb : 0),
@@ -85,14 +85,14 @@ export class Machine implements GpuAccess {
   }
 
   async freeMb() {
-    return this.memoryMb.map((_, gpu) => this.#shownFreeOn(gpu));
+    return this.memoryMb.map((_, gpu) => this.shownFreeOn(gpu));
   }
 
   async read() {
     return this.memoryMb.map((_, gpu) => ({
       heldMb: new Map(Array.from(this.processes, ([id, each]) => [id, each.mbOn(gpu)])),
       foreignMb: this.#outsideOn(gpu),
-      freeMb: this.#shownFreeOn(gpu),
+      freeMb: this.shownFreeOn(gpu),
       isExclusive: false,
     }));
   }

@@ -13,6 +13,9 @@ const REGRESSIONS = Object.values({
   'the room for a CUDA context includes memory that the GPU never gives out': 1_200_162,
   'a restore finds only such memory': 1_200_278,
   'a repeat starts beside a waiting cell that cannot be parked': 1_200_212,
+  'a second run succeeds after a neighbour took the room of a context': 969_695_904,
+  'variables load later, after pinned neighbours have filled the GPU': 969_695_882,
+  'variables load at the second run, in a library that cannot ask for room': 969_696_022,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;

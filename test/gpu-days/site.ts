@@ -188,6 +188,10 @@ export class Kernel {
   #gpu = -1;
   #run: Pick<Execute, 'execution' | 'ticket'> | undefined;
   #room: Room | undefined;
+  /** There was room for a CUDA context when the process asked for it. */
+  #hadContextRoom = false;
+  /** The latest refusal is one of the limits that the manual names. */
+  #isKnownLimit = false;
   /** The model that the next process loads. */
   #savedMb = 0;
 
@@ -205,6 +209,7 @@ export class Kernel {
       limitMb: () => this.devices.limitMb(true),
       makeRoom: async (mb, extraMb) => {
         if (!this.asksForRoom) return false;
+        this.#hadContextRoom = mb === 0 && this.#site.machine.freeOn(this.#gpu) >= CONTEXT_MB;
         const { signal } = new AbortController();
         this.#room = await this.devices.makeRoom({ mb, extraMb, signal, isInCell: () => true });
         return this.#room === 'made';
@@ -261,6 +266,7 @@ export class Kernel {
     const startedAt = performance.now();
     this.#run = { execution, ticket };
     this.#room = undefined;
+    this.#isKnownLimit = false;
     const isFine = await this.#execute(steps);
     if (isFine && this.#person.idlesInCell) {
       site.post({ kind: 'cell-prompted', session, on: true });
@@ -303,7 +309,8 @@ export class Kernel {
         return true;
       } catch (error) {
         if (!(error instanceof OutOfMemory)) throw error;
-        assert.is(this.#savedMb, 0, `${this.session} failed for the memory that it gave`);
+        if (!this.#isKnownLimit)
+          assert.is(this.#savedMb, 0, `${this.session} failed for the memory that it gave`);
         this.#note('error');
         return false;
       } finally {
@@ -448,6 +455,12 @@ export class Kernel {
   #checkRefusal(mb: number): void {
     const { machine, guard, kernels } = this.#site;
     const { gpus, processes } = guard.gpus.view([this.#gpu]);
+    // A context is created only once, so a neighbour can take its room after the agent's answer.
+    const isOvertaken = this.#hadContextRoom && this.#room === 'made';
+    const isNearMiss = !this.asksForRoom && mb <= machine.shownFreeOn(this.#gpu);
+    const isBlocked = this.#room === 'refused' && kernels.some((each) => !each.canLeave);
+    this.#isKnownLimit = isOvertaken || isNearMiss || isBlocked;
+    if (isOvertaken) return;
     // Until a cell has ended, the host does not know the size of a context.
     if (!this.asksForRoom || (mb === CONTEXT_MB && gpus[0]!.contextMb === undefined)) return;
     const ownMb = this.process.mbOn(this.#gpu);
