@@ -205,7 +205,8 @@ function containerStarted(state: State, event: ContainerStarted): void {
   const session = state.sessions[container.session]!;
   const migration = migrationOf(session, id);
   startSucceeded(session, container.host);
-  // A host that returns may fill another replica slot than it had.
+  // After an outage, the replica that ran the last cell may return at another index. Record that
+  // index, so that the next cell runs in the same process.
   if (isExecutor && migration === undefined) {
     session.lastReplica = container.replica;
     session.lastContainer = id;

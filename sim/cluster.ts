@@ -477,7 +477,7 @@ export class SimCluster {
     let parkingMb = 0;
     let returningMb = 0;
     for (const { slot, state, nomination, container } of this.state.runs!.on(host.id)) {
-      // A cell that the same step has started has no run yet.
+      // `runs` has no entry yet for a cell that the scheduler started in this same step.
       const suspension = this.runs[slot]?.suspension;
       if (nomination?.isDue) returningMb += processIn(host, container)?.keptMb ?? 0;
       const isParking = state === 'suspending' && suspension?.kind === 'execution-parked';

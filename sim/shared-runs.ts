@@ -15,7 +15,10 @@ import type { SharedGpus } from './shared-gpus.ts';
 /** A host reports a running cell's memory this long after the cell's code has begun. */
 const OBSERVE_MS = 2_000;
 const ROOM_POLL_MS = 500;
-/** The assumed size of a failed allocation. A real host sees only that, not the cell's need. */
+/**
+ * The assumed size of one failed GPU allocation. A real host learns only the size of that
+ * allocation, and not how much memory the cell will need in total.
+ */
 const ALLOCATION_MB = 256;
 
 interface Parts {

@@ -146,7 +146,7 @@ async function playAndWrite(
       },
     });
   if (stop.signal.aborted) {
-    // `out` stays free, so that the same command can be run again.
+    // Write beside the output folder, so that the same command can be run again without --replace.
     const partial = `${resolve(out)}-partial`;
     played.warn('the replay was stopped before the end of the trace');
     const hint = await write(partial).then(

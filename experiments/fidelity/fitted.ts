@@ -37,7 +37,7 @@ export function fittedLatencies(samples: StepSamples): PartialConfig {
   };
 }
 
-/** A speed at which no copy takes a noticeable time, in GB/s. */
+/** A transfer speed so high that simulated copies to and from a GPU take no time, in GB/s. */
 const AT_ONCE_GB_PER_S = 1e6;
 
 /**

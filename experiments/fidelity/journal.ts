@@ -184,7 +184,8 @@ export function lastRunOf(parts: readonly JournalPart[]): { part: JournalPart; i
   const own = parts.slice(first);
   const joined: JournalPart = {
     ...own[0]!,
-    // Hashes begin anew in each section, so they are checked there.
+    // Drop the checksums of the scheduler's decisions. They restart in each journal section, so
+    // they are valid only for a section on its own.
     lines: own.flatMap(({ lines }) => lines.filter(({ t }) => t !== 'effects')),
     hashes: [],
     events: own.flatMap(({ events }) => events),

@@ -57,7 +57,10 @@ export interface SharedMemory {
   readonly config: PartialConfig;
 }
 
-/** Undefined if the run had no GPU that cells could share. The journal must be repeatable. */
+/**
+ * Reads the GPU memory that a live run used; undefined if it had no shared GPU. Replaying the
+ * journal must reproduce the run's decisions.
+ */
 export function sharedMemoryOf(part: JournalPart): SharedMemory | undefined {
   if (part.config.gpuSharing !== 'managed') return undefined;
   const sessionMb = new Map<number, number>();
@@ -81,7 +84,7 @@ export function sharedMemoryOf(part: JournalPart): SharedMemory | undefined {
   const parkableMb = hosts.flatMap((host) => host.parkableMb ?? []);
   const config: PartialConfig = {
     modelSizesFrom: 'trace',
-    // Recorded run times already include what neighbours cost, so the trace gives a load of 0.
+    // Recorded run times already include the slowdown from sharing a GPU, so simulate none.
     cellGpuLoad: 0,
     ...(contextsMb.length > 0 && { gpuContextMb: Math.min(...contextsMb) }),
     ...(sessionMb.size === 0 && { gpuContextMb: 0 }),

@@ -356,7 +356,8 @@ export class ControlPlane {
     return {
       awaits: (host, silentMs) => isAwaited(this, host, silentMs, this.#giveUp),
       checked: () => this.gaps.check(),
-      // Only the executor reports that it has declined a cell, so ask the other replicas.
+      // A host may fall silent after it declined a cell, but before it told the gateway. The other
+      // replicas' Raft logs show that, so that the cell can be scheduled again.
       suspected: ({ id }) => {
         for (const kernel of runningOn(this.table, id))
           if (!kernel.hasOneLog) this.#reconciler.requestReport(kernel);

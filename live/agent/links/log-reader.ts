@@ -23,7 +23,10 @@ export class LogReader {
     this.#confirmed = storedPosition(`${path}.position`) ?? `${ino}:${size}`;
   }
 
-  /** The next whole lines. `received` is `next` of the last answer that the gateway got, or ''. */
+  /**
+   * Returns the log lines that the gateway has not confirmed yet. `received` is the position up to
+   * which the gateway has the log, or '' on its first request.
+   */
   async read(received: string): Promise<LogLines> {
     const isFirst = this.#sent === '';
     const hasAdvanced = !isFirst && received === this.#sent && received !== this.#confirmed;

@@ -1,6 +1,6 @@
 /** The Python code of replayed cells. */
 
-/** The longest single sleep. A suspension costs a cell's work no more than this. */
+/** The longest single sleep of a replayed cell, and so the most work that a suspension skips. */
 const STEP_MS = 100;
 /** The variable in which a cell says why it has allocated nothing; '' if it has allocated. */
 export const WHY_NO_MEMORY = 'why_no_memory';

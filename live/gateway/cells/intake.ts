@@ -85,7 +85,8 @@ export class Intake {
     const isUsual = need.gpuMillis > 0 && hints.gpus === undefined;
     const mayStartWithoutGpus = allowance.isOnDemand(kernel) && isPlainCell(request);
     const onDemand = isUsual && mayStartWithoutGpus;
-    // Whole GPUs would stand still while the kernel starts a process, so they are taken afterwards.
+    // Allocate whole GPUs only after the kernel's process has started, or they would idle
+    // meanwhile.
     const asksForGpus =
       !isUsual && need.gpuMillis >= 1000 && mayStartWithoutGpus && isCounted(request);
     const max = Math.max(onDemand ? 0 : need.gpuMillis, cellNeed?.gpuMillis ?? 0);

@@ -136,7 +136,7 @@ export class Reconciler {
       each.attempt > 0 && each.ticket > 0 && each !== kernel.line.deferred;
     const cell = kernel.running ?? kernel.waiting().find(isProposed);
     if (cell === undefined || nextAttempt <= cell.attempt) return;
-    // The executor's own notice, which says more, may still be on its way.
+    // If the cell's host is reachable, wait for its notice, which has the number of GPUs needed.
     const host = kernel.members.get(cell.executor)?.host ?? '';
     if (cell.executor !== member && this.#options.isHeard(host)) return;
     // The usual reason is the need for GPUs, which must not make the cell leave this replica.

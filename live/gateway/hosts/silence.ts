@@ -54,7 +54,7 @@ export function outageNotice(
   );
 }
 
-/** Explains that a cell's host pauses it, because the other replicas are silent; '' if they are not. */
+/** The note for a cell that is paused because its kernel has no Raft majority; otherwise ''. */
 export function minorityNotice(hosts: Hosts, { members, isPerCell }: LiveKernel): string {
   const voters = [...members.values()].filter(({ joined }) => joined);
   const silent = voters.map(({ host }) => host).filter((host) => !hosts.isHeard(host));

@@ -367,7 +367,7 @@ export class Kernels implements KernelService {
     const isKnown = table.get(wished) !== undefined || table.wasRemoved(wished);
     const isFree = KERNEL_ID.test(wished) && !isKnown;
     const isPooled = (this.#options.isPooled && name === usual) || found.environment?.prewarm;
-    // Anybody else could take more turns by posing as several users.
+    // Only administrators may act as a trace's users: others could gain GPU time under many names.
     const replayedUser = user.admin ? env['KERNEL_REPLAYED_USER'] : undefined;
     return {
       kernel: request.kernel ?? (isFree ? wished : randomUUID()),

@@ -163,7 +163,8 @@ export function failed(
   // While a kernel with one replica moves or grows, its group has two voters. Without this log the
   // other would never have a majority again, so the log stays until its member is removed.
   const voters = othersOf(context, replica).filter(({ joined }) => joined);
-  // In a larger group, a vote that the gateway forgot would count against every later majority.
+  // A replica that failed while joining may already be a Raft voter. Unless it is removed from the
+  // group, every later majority is counted with this dead member.
   const needsRemoval = kernel.hasOneLog || voters.length === 1 || !replica.joined;
   if (mayVote && needsRemoval && voters.length > 0 && !kernel.isPerCell) {
     const hasSource = voters.some(({ container }) => container !== -1);
