@@ -192,6 +192,11 @@ export class KernelLog {
     }
   }
 
+  /** Whether a cell runs that has an execution count of its own, unlike a silent request. */
+  get runsCountedCell(): boolean {
+    return this.running !== undefined && !UNCOUNTED.test(this.running.submit.content);
+  }
+
   /** Queues a cell. Returns false if the request is a duplicate or its cell number is not new. */
   #submit(entry: SubmitEntry): boolean {
     const key = requestKey(entry);
@@ -303,7 +308,7 @@ export class KernelLog {
   /** Adds the state from before the running cell to the undo history, at most once per cell. */
   #beginCell(limits: HistoryLimits | undefined): void {
     const { history, running, count } = this;
-    if (running === undefined || UNCOUNTED.test(running.submit.content)) return;
+    if (running === undefined || !this.runsCountedCell) return;
     if (limits !== undefined) history.setLimits(limits, Math.max(0, count - 1));
     history.beginCell(count, running.submit, this.condition);
   }

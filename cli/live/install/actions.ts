@@ -222,7 +222,7 @@ function refuseLeavingData(before: SiteContent, site: SiteContent): void {
   throw new NbosError(
     'change-refused',
     `--data: this server's users and variables are in ${from}, and not in ${to}`,
-    `Move them first, which ends running cells: sudo systemctl stop ${NAME} && sudo mv -T ${from} ${to}`,
+    `Move them first, which interrupts running cells: sudo systemctl stop ${NAME} && sudo mv -T ${from} ${to}`,
   );
 }
 

@@ -26,7 +26,7 @@ const DROP_INS: readonly DropIn[] = [
     // Written even without needrestart, which may be installed later.
     path: '/etc/needrestart/conf.d/nbos.conf',
     text: '$nrconf{override_rc}{qr(^nbos(-agent)?\\.service$)} = 0;',
-    risk: 'needrestart restarts the service after a library update, which ends all running cells',
+    risk: 'needrestart restarts the service after a library update, which interrupts all running cells',
   },
   {
     path: '/etc/systemd/logind.conf.d/nbos.conf',

@@ -20,6 +20,7 @@ import type { Changes } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
 import type { OutputGate } from './output-gate.ts';
 import type { KernelTable } from './state-table.ts';
+import { stoppedReply } from './stop-interrupt.ts';
 import type { Ticks } from './ticks.ts';
 
 export interface DeciderDependencies {
@@ -51,6 +52,8 @@ const FINAL: ReadonlySet<string> = new Set(['replica-stopped', 'entry-too-large'
 export class Decider {
   readonly #deps: DeciderDependencies;
   #abandoned: StartEntry | undefined;
+  /** The cell that was interrupted because the agent stops. */
+  #interrupted: StartEntry | undefined;
   #stopped = false;
   #hasToldFull = false;
 
@@ -63,6 +66,11 @@ export class Decider {
    */
   stop(): void {
     this.#stopped = true;
+  }
+
+  /** Makes this cell's reply say that a stop of the agent has interrupted the cell. */
+  markInterrupted(start: StartEntry): void {
+    this.#interrupted = start;
   }
 
   /** Commits a cell's outcome to the log. If this replica cannot, asks others to abort the cell. */
@@ -119,7 +127,10 @@ export class Decider {
       cell,
       attempt,
       epoch,
-      reply: replyOf(reply, limits.replyBytes, start.count),
+      reply:
+        this.#interrupted?.attempt === attempt
+          ? stoppedReply(start.count)
+          : replyOf(reply, limits.replyBytes, start.count),
       lastOutput: outputs.lastOfCell,
       ...whole,
       history: table.historyLimits,

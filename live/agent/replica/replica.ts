@@ -2,8 +2,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type Message, NOBODY, type RoleStatus } from '../../../core/raft/index.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
+import { workOf } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
+import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { OpenPrompt } from '../../jupyter/open-prompt.ts';
 import { filesOf } from '../../log/delta.ts';
@@ -48,6 +50,7 @@ import { OutputGate } from './output-gate.ts';
 import { Reporter } from './report.ts';
 import { ReplicaSaving } from './saving.ts';
 import { KernelTable } from './state-table.ts';
+import { INTERRUPT_NOTE, noteAfterStop } from './stop-interrupt.ts';
 import { Ticks } from './ticks.ts';
 import { Verifier } from './verifier.ts';
 
@@ -58,7 +61,7 @@ const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-ver
  * replica whose process was ready would have begun the cell by then.
  */
 const HURRY_AFTER_MS = 1_000;
-/** How long a stopping agent waits for a cell to end, and then for the last cells to be saved. */
+/** How long a stopping agent waits for an interrupted cell's code to end, and for all saving. */
 const MAX_INTERRUPT_MS = 10_000;
 const MAX_LAST_SAVE_MS = 150_000;
 
@@ -95,6 +98,8 @@ export class KernelReplica implements Replica, GroupMachine {
   #addressed = false;
   /** the generation of the last process in which a cell has ended */
   #lastRunIn = 0;
+  /** the cell that last started here; a cell starts again after it has asked for GPUs */
+  #lastStarted = -1;
 
   constructor(options: ReplicaOptions, found: FoundGroup) {
     const { kernel, blobs, limits, now, log, notify, devices, outputs, peers, saver } = options;
@@ -368,9 +373,18 @@ export class KernelReplica implements Replica, GroupMachine {
     // The gateway runs cells here, so it has abandoned the restore that claimed the kernel.
     if (this.#options.saver?.isSuperseded(this.kernel)) this.#saving.takeBack();
     this.#outputs.begin(start!, submit);
+    if (submit.cell !== this.#lastStarted) this.#say(noteAfterStop(this.#log, start!.count));
+    this.#lastStarted = submit.cell;
     this.#process.prioritize();
     const fault = this.#faults.shift();
     this.#supervisor.send({ kind: 'cell-started', start: start!, submit, fault });
+  }
+
+  /** Shows a text under the running cell. */
+  #say(text: string): void {
+    const header = this.#log.running?.submit.header;
+    if (text !== '' && header !== undefined)
+      this.#outputs.add(streamNote(text, bytesOf(header), this.kernel));
   }
 
   #onDecided(entry: EndEntry | AbortEntry): void {
@@ -744,7 +758,7 @@ export class KernelReplica implements Replica, GroupMachine {
 
   /**
    * Saves the unsaved cells of a kernel. Call before the agent begins to shut down.
-   * Interrupts a running cell first, because killing its process would lose the unsaved cells.
+   * Interrupts a running cell first, because killing its process would lose the cell's progress.
    */
   async saveLast(): Promise<void> {
     await this.#saveUnsavedCells();
@@ -755,20 +769,39 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#options.log.error(about, `a kernel loses variables as its host stops: ${shortage}`);
   }
 
+  /** A job is not interrupted: it has no variables, and must fail with its host to be retried. */
+  get #runsUsersCell(): boolean {
+    return this.#log.runsCountedCell && workOf(this.#meta) === 'cell';
+  }
+
   async #saveUnsavedCells(): Promise<void> {
     const { mayLag, lostCells } = this.#changes;
     const isHeldBack = this.#process.generation > 0 && pinReason(this.#log, 'disk') !== '';
-    if (this.#dead || !(isHeldBack || (mayLag && lagOf(this.#log) !== ''))) return;
+    const isUnsaved = isHeldBack || (mayLag && lagOf(this.#log) !== '');
+    if (this.#dead || !(isUnsaved || this.#runsUsersCell)) return;
     if (!this.#isExecutor) return this.#awaitExecutorsSave();
-    if (lostCells !== '') return;
-    const { log, now } = this.#options;
-    const until = now() + MAX_INTERRUPT_MS;
-    if (this.#cell !== undefined) await this.interrupt();
-    while (this.#cell !== undefined && now() < until) await this.#ticks.wait(0);
+    if (lostCells !== '' && !this.#runsUsersCell) return;
     const late = sleep(MAX_LAST_SAVE_MS, undefined, { ref: false });
-    await Promise.race([this.#flushBeforeEnd(), late]).catch((err: unknown) =>
-      log.warn({ kernel: this.kernel, err }, 'the last cells were not saved'),
+    const saved = this.#interruptForStop().then(() => this.#flushBeforeEnd());
+    await Promise.race([saved, late]).catch((err: unknown) =>
+      this.#options.log.warn({ kernel: this.kernel, err }, 'the last cells were not saved'),
     );
+  }
+
+  /** Interrupts the running cell, if there is one, and waits a limited time for its end. */
+  async #interruptForStop(): Promise<void> {
+    if (this.#cell === undefined) return;
+    const { limits, now } = this.#options;
+    const { start, run, result } = this.#cell;
+    if (this.#runsUsersCell && this.#isCellInProcess && result === undefined) {
+      this.#decider.markInterrupted(start);
+      this.#say(INTERRUPT_NOTE);
+    }
+    // A long cell may spend this share of its run time on saving before it replies.
+    const savingMs = ((now() - (run?.at ?? now())) * limits.saveShare) / 2;
+    const until = now() + MAX_INTERRUPT_MS + savingMs;
+    await this.interrupt();
+    while (this.#cell !== undefined && !this.#dead && now() < until) await this.#ticks.wait(0);
   }
 
   /** When a whole site stops, the executor's last save needs this replica's vote and disk. */
@@ -781,7 +814,7 @@ export class KernelReplica implements Replica, GroupMachine {
       const isHeard = now() - peers.lastContact(executor.host) < MAX_INTERRUPT_MS;
       const limitMs = this.#log.running ? MAX_INTERRUPT_MS : MAX_LAST_SAVE_MS;
       const isUnsaved = lagOf(this.#log) !== '' || pinReason(this.#log, 'disk') !== '';
-      return isHeard && isUnsaved && now() - from < limitMs;
+      return isHeard && (isUnsaved || this.#runsUsersCell) && now() - from < limitMs;
     };
     while (isSaving()) await this.#ticks.wait(0);
   }

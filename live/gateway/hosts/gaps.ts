@@ -64,7 +64,7 @@ export class Gaps {
     return [
       {
         what: `${peers.map(([peer]) => peer).join(', ')} cannot reach ${id} at ${address}, so no kernel is replicated or moved between them.`,
-        advice: `Open that TCP port on ${id} for the other hosts. If the address of ${id} has changed, restart its agent (sudo systemctl restart nbos), which ends the cells that run there.`,
+        advice: `Open that TCP port on ${id} for the other hosts. If the address of ${id} has changed, restart its agent (sudo systemctl restart nbos), which interrupts the cells that run there.`,
         stopsWork: true,
       },
     ];

@@ -181,4 +181,48 @@ onSite(
   },
 );
 
+/** Counts in `steps` until it is interrupted, and then ends without an error, as trainers may. */
+const TRAINING = `import time
+try:
+    steps = 7; print('trains', flush=True); time.sleep(600)
+except KeyboardInterrupt: pass`;
+
+for (const hosts of [['h1'], ['h1', 'h2', 'h3']])
+  onSite(
+    `a stop of ${hosts.join(', ')} keeps the progress of a running cell`,
+    hosts,
+    async (site) => {
+      const { system, work, services } = site;
+      const { id, client } = await site.open('a.ipynb');
+      await client.run('steps = 0');
+      await system.until(
+        'each host has a replica',
+        async () => (await system.kernel(id)).replicas.length === hosts.length,
+      );
+      const cells = [client.execute(TRAINING), client.execute("open('best.pt', 'w').close()")];
+      const ended = Promise.allSettled(cells.map(({ done }) => done));
+      await client.printed('trains');
+      await system.until(
+        'both are accepted',
+        async () => (await system.kernel(id)).queue[1]?.isAccepted,
+      );
+      await site.kill('gateway');
+      await ended;
+      for (const host of hosts) services.get(host)!.kill('SIGTERM');
+      await Promise.all(hosts.map((host) => once(services.get(host)!, 'exit')));
+      for (const host of hosts) site.agent(host);
+      await site.gateway();
+      await site.allUp();
+      await system.untilAvailable(
+        'both have ended',
+        async () => (await system.kernel(id)).queue.length === 0,
+      );
+      assert.not(existsSync(join(work, 'best.pt')), 'the cell behind the interrupted one has run');
+      const again = await system.client(id);
+      const { text } = await again.run('print(steps)');
+      assert.match(text, /cell \[2\] did not finish, because its server was stopped.*\n7\n$/s);
+      assert.is((await again.run('print(steps)')).text, '7\n');
+    },
+  );
+
 test.run();

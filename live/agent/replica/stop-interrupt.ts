@@ -1,0 +1,45 @@
+import { readField } from '../../jupyter/fields.ts';
+import { bytesOf } from '../../jupyter/headers.ts';
+import type { EndEntry } from '../../log/entries.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import type { DecidedCell } from '../../log/summaries.ts';
+
+/**
+ * What a user is told when a stopping agent interrupts their cell. The agent does so because ending
+ * the kernel's process would lose the cell's progress.
+ */
+
+const ERROR_NAME = 'ServerStopped';
+const CAUSE = 'its server was stopped or restarted';
+const KEPT = 'Your variables are as that cell left them.';
+
+export const INTERRUPT_NOTE =
+  'NotebookOS: this cell is interrupted, because its server is being stopped or restarted.\n';
+
+/**
+ * The reply of an interrupted cell is always an error. Otherwise a library that catches
+ * KeyboardInterrupt would let the cells behind it run with a half-trained model.
+ */
+export function stoppedReply(count: number): EndEntry['reply'] {
+  const evalue = `The cell was interrupted, because ${CAUSE}. ${KEPT}`;
+  const error = { ename: ERROR_NAME, evalue, traceback: [`${ERROR_NAME}: ${evalue}`] };
+  const rest = { execution_count: count, payload: [], user_expressions: {} };
+  return { content: JSON.stringify({ status: 'error', ...error, ...rest }), metadata: '{}' };
+}
+
+/**
+ * The note for the cell numbered `count` if the cell before it was interrupted by a stop, or ''.
+ * The user has usually missed that cell's end, because the gateway was stopping too.
+ */
+export function noteAfterStop({ decided }: KernelLog, count: number): string {
+  // Silent requests repeat the count of the cell before them, and cells that never ran have 0.
+  const lastCount = decided.findLast((each) => each.count > 0)?.count;
+  const ofOtherCount = decided.findLastIndex((each) => each.count > 0 && each.count !== lastCount);
+  const wasStopped = decided.slice(ofOtherCount + 1).some(hasStoppedReply);
+  if (!wasStopped || lastCount !== count - 1) return '';
+  return `NotebookOS: cell [${lastCount}] did not finish, because ${CAUSE}. ${KEPT}\n`;
+}
+
+function hasStoppedReply({ entry }: DecidedCell): boolean {
+  return entry.type === 'end' && readField(bytesOf(entry.reply.content), 'ename') === ERROR_NAME;
+}
