@@ -15,6 +15,29 @@ x-program: &program
   security_opt: ["no-new-privileges:true"]
   logging: {driver: local}
 
+x-host-flags:
+  - &config --config=/config/site.json
+  - &keys --keys=/run/secrets/h1.keys
+  - &data --data=${NBOS_DIR:-/srv/nbos}/private/agent
+  - &workspace --workspace=${NBOS_DIR:-/srv/nbos}/notebooks
+
+x-host: &host
+  <<: *program
+  network_mode: host
+  # Docker and the GPU driver name a kernel's processes by their ids on the machine.
+  pid: host
+  environment: &host-environment
+    XDG_RUNTIME_DIR: /run/nbos-compose
+  volumes:
+    - /var/run/docker.sock:/var/run/docker.sock
+    - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
+    - ${NBOS_DIR:-/srv/nbos}/private/secrets/agent:/run/secrets:ro
+    - ${NBOS_DIR:-/srv/nbos}/private/store:/store
+    # Docker mounts parts of these into kernels, so they need the same paths as on the machine.
+    - ${NBOS_DIR:-/srv/nbos}/private/agent:${NBOS_DIR:-/srv/nbos}/private/agent
+    - ${NBOS_DIR:-/srv/nbos}/notebooks:${NBOS_DIR:-/srv/nbos}/notebooks
+    - /run/nbos-compose:/run/nbos-compose
+
 services:
   # Creates the directories, keys and site file that are missing, and exits.
   setup:
@@ -54,16 +77,23 @@ services:
     network_mode: host
     command:
       - gateway
-      - --config=/config/site.json
+      - *config
       - --data=/data/nbos
       - --keys=/run/secrets/gateway.keys
       - --port=${NBOS_PORT:-8888}
-      - --workspace=${NBOS_DIR:-/srv/nbos}/notebooks
+      - *workspace
       - --one-time-link
     environment:
       NBOS_TOKEN_FILE: /run/secrets/token
       XDG_DATA_HOME: /data
-      XDG_STATE_HOME: /tmp/state
+      XDG_STATE_HOME: /state
+    tmpfs: ["/state:uid=1000,mode=700"]
+    # Makes `up` fail if the gateway cannot start. The gateway writes this file once it listens.
+    # A request would not do, since another program may be the one that has the port.
+    healthcheck:
+      test: grep -qr url /state/nbos/running
+      interval: 3s
+      start_period: 2m
     volumes:
       - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
       - ${NBOS_DIR:-/srv/nbos}/private/secrets/gateway:/run/secrets:ro
@@ -71,32 +101,23 @@ services:
       - ${NBOS_DIR:-/srv/nbos}/notebooks:${NBOS_DIR:-/srv/nbos}/notebooks
 
   agent:
-    <<: *program
+    <<: *host
     depends_on:
-      gateway: {condition: service_started}
+      gateway: {condition: service_healthy}
       kernel-image: {condition: service_completed_successfully}
     restart: unless-stopped
-    network_mode: host
-    # Docker and the GPU driver name a kernel's processes by their ids on the machine.
-    pid: host
     # Lets it keep sending heartbeats while kernels use all CPUs.
     cap_add: [SYS_NICE]
-    command:
-      - agent
-      - --config=/config/site.json
-      - --keys=/run/secrets/h1.keys
-      - --data=${NBOS_DIR:-/srv/nbos}/private/agent
-      - --workspace=${NBOS_DIR:-/srv/nbos}/notebooks
-    environment:
-      XDG_RUNTIME_DIR: /run/nbos-compose
-    # Time to save the variables of all notebooks.
+    command: [agent, *config, *keys, *data, *workspace]
+    # Time to interrupt running cells, and to save the variables of all notebooks.
     stop_grace_period: 3m
-    volumes:
-      - /var/run/docker.sock:/var/run/docker.sock
-      - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
-      - ${NBOS_DIR:-/srv/nbos}/private/secrets/agent:/run/secrets:ro
-      - ${NBOS_DIR:-/srv/nbos}/private/store:/store
-      # Docker mounts parts of these into kernels, so they need the same paths as on the machine.
-      - ${NBOS_DIR:-/srv/nbos}/private/agent:${NBOS_DIR:-/srv/nbos}/private/agent
-      - ${NBOS_DIR:-/srv/nbos}/notebooks:${NBOS_DIR:-/srv/nbos}/notebooks
-      - /run/nbos-compose:/run/nbos-compose
+
+  # docker compose run --rm doctor: checks this machine with the agent's settings and permissions.
+  doctor:
+    <<: *host
+    profiles: [doctor]
+    entrypoint: [nbos, doctor, *config, *keys, *data, *workspace]
+    environment:
+      <<: *host-environment
+      # With --gpu, it starts kernels in a temporary directory, which Docker must find too.
+      TMPDIR: /run/nbos-compose

@@ -2,7 +2,7 @@
 #
 #   echo COMPOSE_FILE=compose.yaml:live/compose/gpus.yaml >> .env
 services:
-  agent:
+  agent: &gpus
     deploy:
       resources:
         reservations:
@@ -21,3 +21,4 @@ services:
     volumes:
       - /sys/fs/cgroup:/sys/fs/cgroup
       - /sys/fs/bpf:/sys/fs/bpf
+  doctor: *gpus

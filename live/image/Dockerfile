@@ -28,6 +28,12 @@ RUN python3 -m venv --system-site-packages --without-pip /opt/nbos/tools \
 ARG PACKAGES=""
 RUN if [ -n "${PACKAGES}" ]; then \
     PIP_BREAK_SYSTEM_PACKAGES=1 pip install --no-cache-dir ${PACKAGES}; fi
+# Containers cannot reach the gateway, so the command only says where its functions are.
+RUN printf '%s\n' '#!/bin/sh' 'cat >&2 <<END' \
+    'nbos: this command cannot run here, because your terminal or kernel is in a container.' \
+    'In JupyterLab, "Run as a job" starts a job, and the home page shows the GPUs.' \
+    'For the other commands, install nbos on your own machine and run: nbos login URL' \
+    END 'exit 127' >/usr/local/bin/nbos && chmod 755 /usr/local/bin/nbos
 ENV LANG=C.UTF-8 PYTHONUNBUFFERED=1
 USER 1000:1000
 CMD ["python3"]

@@ -100,8 +100,9 @@ services:
       - --network=${NBOS_NETWORK:-nbos}
       - --store=${NBOS_STORE:-redis://store:6379/0/nbos}
       - --workspace=/srv/notebooks
-      # An update waits 20 s for cells to finish and kernels to move. It ends longer cells and jobs.
-      - --set=handOverMs=20000
+      # An update waits this long, at most a day, for a node's cells and jobs to finish. Then it
+      # interrupts the cells and saves their variables, and ends the jobs.
+      - --set=handOverMs=${NBOS_UPDATE_WAIT:-1h}
     environment:
       # By these NVIDIA's toolkit lets a container run nvidia-smi; other nodes ignore them.
       NVIDIA_VISIBLE_DEVICES: all
@@ -115,7 +116,8 @@ services:
       - /var/lib/notebookos:/var/lib/notebookos
       - /srv/notebooks:/srv/notebooks
     secrets: [agents.keys]
-    stop_grace_period: 30s
+    # Only an upper limit: the agent exits as soon as its kernels have moved or are saved.
+    stop_grace_period: 25h
     # What lets it come before the work of kernels on a busy node.
     cap_add: [SYS_NICE]
     deploy:

@@ -79,6 +79,15 @@ async function composeUp(flags = ''): Promise<void> {
   await until(`${IN_GATEWAY} hosts`, /h1 +up/);
 }
 
+/** Starts a cell that sets `steps` to 7, and then runs until the file NOTEBOOK.end exists. */
+async function startTraining(notebook: string, nbos: string): Promise<void> {
+  const code = `import os, time; steps = 7; print('trains', flush=True)
+while not os.path.exists('${notebook}.end'): time.sleep(0.1)
+steps = 8`;
+  await sh(`${nbos} exec --create --wait 1s "$@" || [ $? = 75 ]`, `server:${notebook}.ipynb`, code);
+  await until(`${nbos} logs ${notebook}.ipynb`, /^trains/m);
+}
+
 async function assertOnlyLoopback(): Promise<void> {
   const addresses = await sh(`ss -Hltn | awk '{ sub(/:[0-9]+$/, "", $4); print $4 }' | sort -u`);
   assert.is(addresses, '127.0.0.1');
@@ -124,6 +133,18 @@ live("a user's kernel has a network, and its home and variables outlast down and
   assert.ok(existsSync(join(machines.srv, 'nbos/notebooks/ann/note')));
 });
 
+live("a restart keeps a running cell's progress, and says so under the next cell", async () => {
+  await startTraining('long', IN_GATEWAY);
+  await sh('docker compose down');
+  await composeUp();
+  assert.match(await cell('long', 'steps', `2>&1 ${IN_GATEWAY}`), /did not finish.*\n7$/s);
+});
+
+live("the doctor checks the agent's machine, and `nbos` in a kernel says what to use", async () => {
+  assert.match(await sh('docker compose run --rm doctor'), /notebookos\/kernel:compose/);
+  assert.match(await cell('long', '!nbos status'), /Run as a job/);
+});
+
 live('the site returns by itself after a power cut', async () => {
   await cell('early', 'x = 42');
   await until(`${IN_GATEWAY} status`, /early\.ipynb.* saved/);
@@ -166,10 +187,10 @@ live('other machines are served only with a certificate, and monitoring follows'
   const site = JSON.parse(readFileSync(file, 'utf8'));
   const restartWith = (gateway: object): Promise<string> => {
     writeFileSync(file, JSON.stringify({ ...site, gateway: { ...site.gateway, ...gateway } }));
-    return sh('docker compose --profile monitoring down && docker compose up -d');
+    return sh('docker compose --profile monitoring down; docker compose up -d || echo failed');
   };
   await sh('echo NBOS_PORT=8443 >> .env');
-  await restartWith({ host: '0.0.0.0' });
+  assert.match(await restartWith({ host: '0.0.0.0' }), /failed$/);
   await until('docker compose logs gateway', /bind-insecure/);
   await makeCertificate(privatePath('config'));
   const url = `https://${first.address}:8443`;
@@ -215,6 +236,17 @@ live("the Swarm's agents lend whole GPUs and say so, and each newcomer gets one"
   for (const name of ['a', 'b', 'c', 'd'])
     await cell(name, 'import tiny; tiny.load(2200)', onSwarm());
   await until(`${onSwarm()} status`, /(node\d:0 .*\.ipynb.*\n){3}parked/);
+});
+
+live("an update of the Swarm's agents lets a running cell finish", async () => {
+  await startTraining('training', onSwarm());
+  const row = await until(`${onSwarm()} kernels`, /training\.ipynb.*node\d\*/);
+  await sh('docker service update --detach --force --update-parallelism 0 nbos_agent');
+  await until(`${onSwarm()} hosts`, new RegExp(`${row.slice(-6, -1)} +draining`));
+  writeFileSync(join(machines.srv, 'notebooks/training.end'), '');
+  await until("docker service inspect -f '{{.UpdateStatus.State}}' nbos_agent", /completed/);
+  await until(`${onSwarm()} hosts`, /(node\d +up.*\n?){3}/);
+  assert.is(await cell('training', 'steps', onSwarm()), '8');
 });
 
 live('variables outlast the node that ran their cell', async () => {
