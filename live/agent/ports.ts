@@ -180,6 +180,10 @@ export interface Replica {
   flush(): Promise<StateReport>;
   /** Saves the cells that are not saved yet, before the agent stops. Never rejects. */
   saveLast?(): Promise<void>;
+  /** Whether the kernel's running cell is paused for other users' cells. */
+  readonly isSuspended?: boolean;
+  /** After `saveLast`: ends the kernel's process for good, while the Raft log stays in use. */
+  freeGpus?(): Promise<void>;
   /** The state for a fork of this kernel. Its blobs are on this host when this resolves. */
   fork(source: ForkSource): Promise<ForkedState>;
   /**

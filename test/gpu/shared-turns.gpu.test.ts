@@ -2,7 +2,7 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { Lab } from './lab.ts';
-import { onPretend } from './one-host.ts';
+import { CELL_MS, onPretend } from './one-host.ts';
 
 onPretend(test, 'cells that do not fit together take turns, also under a new gateway', async () => {
   const lab = await Lab.up(1, ['timeSliceMs=0'], ['--split']);
@@ -32,6 +32,31 @@ onPretend(test, 'cells that do not fit together take turns, also under a new gat
     await newcomer.printed("open('done', 'w').close()");
     for (const { done } of followed) assert.is((await done)['status'], 'ok');
     assert.not.match(await lab.journal(), '"rebuilt"');
+  } finally {
+    await lab.stop();
+  }
+});
+
+onPretend(test, 'a restart saves the progress of the suspended cells too', async () => {
+  const lab = await Lab.up(1, ['timeSliceMs=1h']);
+  const { system } = lab.host;
+  try {
+    const notebooks = [await lab.notebook(), await lab.notebook()];
+    for (const [at, notebook] of notebooks.entries()) {
+      const code = `${at === 0 ? '# nbos: background' : '%%gpus 1'}
+import torch; weights = torch.full((2,), ${at}).cuda(); tiny.train_until('never')`;
+      const cell = lab.start(notebook, code);
+      cell.done.catch(() => undefined);
+      await lab.untilShown(cell, /training/);
+    }
+    await lab.untilState(notebooks[0]!, 'parked');
+    await system.restart();
+    for (const [at, { id }] of notebooks.entries()) {
+      const client = await system.client(id);
+      const { text } = await client.run('print(weights.cpu().tolist())', { limitMs: CELL_MS });
+      assert.match(text, 'Your variables are as that cell left them');
+      assert.match(text, `[${at}, ${at}]`);
+    }
   } finally {
     await lab.stop();
   }

@@ -90,6 +90,8 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #faults: Cell['fault'][] = [];
   readonly #prompt = new OpenPrompt();
   #dead = false;
+  /** true once the stopping agent has interrupted this replica's cell */
+  #isStopping = false;
   /**
    * Time since which a submitted cell has waited for a replica to start it, if a cell is waiting.
    */
@@ -174,6 +176,7 @@ export class KernelReplica implements Replica, GroupMachine {
         survivors: () => table.survivors(),
         silentMs: () => silenceOf(this.#group.voterHosts, peers, now()),
         gatewaySilentMs: () => peers.gatewaySilentMs(),
+        isStopping: () => this.#isStopping,
       },
       isExecutor: () => this.#isExecutor,
       saving: () => this.#backlog,
@@ -741,7 +744,7 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async stop(how: 'leave' | 'purge'): Promise<void> {
     const { store, blobs, outputs } = this.#options;
-    if (how === 'leave' && !this.#dead && lagOf(this.#log) !== '') await this.#flushLast();
+    if (how === 'leave') await this.#flushLast();
     this.#dead = true;
     this.#decider.stop();
     this.#saving.stop();
@@ -799,9 +802,21 @@ export class KernelReplica implements Replica, GroupMachine {
     }
     // A long cell may spend this share of its run time on saving before it replies.
     const savingMs = ((now() - (run?.at ?? now())) * limits.saveShare) / 2;
-    const until = now() + MAX_INTERRUPT_MS + savingMs;
+    this.#isStopping = true;
     await this.interrupt();
+    // A suspended cell gets the interrupt only when it has its GPUs back.
+    while (this.isSuspended) await this.#ticks.wait(0);
+    const until = now() + MAX_INTERRUPT_MS + savingMs;
     while (this.#cell !== undefined && !this.#dead && now() < until) await this.#ticks.wait(0);
+  }
+
+  get isSuspended(): boolean {
+    return !this.#dead && this.#cell?.suspendedAt !== undefined;
+  }
+
+  async freeGpus(): Promise<void> {
+    await this.#flushLast();
+    await this.#supervisor.stop(false);
   }
 
   /** When a whole site stops, the executor's last save needs this replica's vote and disk. */
@@ -824,6 +839,7 @@ export class KernelReplica implements Replica, GroupMachine {
    * which the commit needs, may be shutting down too.
    */
   async #flushLast(): Promise<void> {
+    if (this.#dead || this.#supervisor.state.mode === 'stopped' || lagOf(this.#log) === '') return;
     const { log, limits } = this.#options;
     const late = sleep(limits.gpuParkMs, undefined, { ref: false });
     await Promise.race([this.#flush(false), late]).catch((error: unknown) =>

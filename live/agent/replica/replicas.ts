@@ -385,7 +385,14 @@ export class Replicas {
 
   /** Saves the cells that are not saved yet, of all kernels. Never rejects. */
   async saveLast(): Promise<void> {
-    await Promise.all([...this.#replicas.values()].map((replica) => replica.saveLast?.()));
+    const replicas = [...this.#replicas.values()];
+    // A suspended cell can be saved only on its GPUs, so each kernel leaves them once it is saved.
+    const areGpusNeeded = replicas.some((replica) => replica.isSuspended);
+    const save = async (replica: Replica): Promise<void> => {
+      await replica.saveLast?.();
+      if (areGpusNeeded) await replica.freeGpus?.();
+    };
+    await Promise.all(replicas.map(save));
   }
 
   /** Stops all replicas, keeping their logs and files. */

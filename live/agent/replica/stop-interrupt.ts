@@ -2,6 +2,7 @@ import { readField } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
 import type { EndEntry } from '../../log/entries.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
+import { lagOf } from '../../log/pins.ts';
 import type { DecidedCell } from '../../log/summaries.ts';
 
 /**
@@ -11,7 +12,6 @@ import type { DecidedCell } from '../../log/summaries.ts';
 
 const ERROR_NAME = 'ServerStopped';
 const CAUSE = 'its server was stopped or restarted';
-const KEPT = 'Your variables are as that cell left them.';
 
 export const INTERRUPT_NOTE =
   'NotebookOS: this cell is interrupted, because its server is being stopped or restarted.\n';
@@ -21,7 +21,7 @@ export const INTERRUPT_NOTE =
  * KeyboardInterrupt would let the cells behind it run with a half-trained model.
  */
 export function stoppedReply(count: number): EndEntry['reply'] {
-  const evalue = `The cell was interrupted, because ${CAUSE}. ${KEPT}`;
+  const evalue = `The cell was interrupted, because ${CAUSE}.`;
   const error = { ename: ERROR_NAME, evalue, traceback: [`${ERROR_NAME}: ${evalue}`] };
   const rest = { execution_count: count, payload: [], user_expressions: {} };
   return { content: JSON.stringify({ status: 'error', ...error, ...rest }), metadata: '{}' };
@@ -31,13 +31,16 @@ export function stoppedReply(count: number): EndEntry['reply'] {
  * The note for the cell numbered `count` if the cell before it was interrupted by a stop, or ''.
  * The user has usually missed that cell's end, because the gateway was stopping too.
  */
-export function noteAfterStop({ decided }: KernelLog, count: number): string {
+export function noteAfterStop(log: KernelLog, count: number): string {
+  const { decided } = log;
   // Silent requests repeat the count of the cell before them, and cells that never ran have 0.
   const lastCount = decided.findLast((each) => each.count > 0)?.count;
   const ofOtherCount = decided.findLastIndex((each) => each.count > 0 && each.count !== lastCount);
   const wasStopped = decided.slice(ofOtherCount + 1).some(hasStoppedReply);
   if (!wasStopped || lastCount !== count - 1) return '';
-  return `NotebookOS: cell [${lastCount}] did not finish, because ${CAUSE}. ${KEPT}\n`;
+  // If the save has failed, as on a full disk, the Python helper's own note says what is lost.
+  const kept = lagOf(log) === '' ? ' Your variables are as that cell left them.' : '';
+  return `NotebookOS: cell [${lastCount}] did not finish, because ${CAUSE}.${kept}\n`;
 }
 
 function hasStoppedReply({ entry }: DecidedCell): boolean {

@@ -23,6 +23,8 @@ export interface ReplicaView {
    */
   silentMs(): number;
   gatewaySilentMs(): number;
+  /** Whether the agent is stopping, and waits for the kernel's cell to end so that it is saved. */
+  isStopping(): boolean;
 }
 
 /** The facts about the current process that the supervisor reads; see KernelProcess. */

@@ -26,8 +26,9 @@ export function tickRunning(context: Context, cell: Cell): void {
   if (cell.phase.is !== 'suspended' && context.ledger.awaitedMb() > 0) tickWaiting(context, cell);
   if (cell.phase.is === 'running') cell.fence.check(now, replica.silentMs(), now - cell.run!.at);
   // Do not resume on a host cut off from the other replicas: the cell would be paused again.
-  else if (cell.phase.is === 'suspended' && replica.silentMs() < limits.resumeAloneMs)
-    if (isAlone(context)) cell.requests.push({ to: 'resume-alone' });
+  else if (cell.phase.is === 'suspended' && isAlone(context))
+    if (replica.isStopping() || replica.silentMs() < limits.resumeAloneMs)
+      cell.requests.push({ to: 'resume-alone' });
 }
 
 /** A cell that waits for memory is parked for a neighbour, and tries by itself without a gateway. */
@@ -56,8 +57,9 @@ function watched(context: Context, cell: Cell, isBlocked: boolean): void {
   cell.phase = { is: 'suspended', answer: given, retryAt: 0 };
 }
 
+/** Whether the host must do without the gateway's decisions about whose turn it is. */
 function isAlone({ replica, limits }: Context): boolean {
-  return replica.gatewaySilentMs() > limits.resumeAloneMs;
+  return replica.isStopping() || replica.gatewaySilentMs() > limits.resumeAloneMs;
 }
 
 /**
