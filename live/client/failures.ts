@@ -25,7 +25,8 @@ const TLS_FAILURES: readonly [code: RegExp, what: string, hint: string][] = [
   ],
 ];
 
-const START_IT = 'Start it with nbos up, or set NBOS_URL to where it is.';
+const START_IT =
+  'If it is restarting, try again. Otherwise start it with nbos up, or set NBOS_URL to where it is.';
 
 /** Converts a failure to get any response into an error with advice for the user. */
 export function unreachable(url: string, error: unknown, advice = START_IT): NbosError {

@@ -58,7 +58,9 @@ export async function execCode(given: Arguments): Promise<void> {
   });
   const outcome = await cell.run(code, leaving).catch((error: unknown) => {
     printer.close();
-    throw error;
+    if (!(error instanceof NbosError) || error.code !== 'gateway-unreachable') throw error;
+    const hint = `The cell may still run, so do not send it again. When the server is back: ${logsCommand(kernel, id)}`;
+    throw new NbosError(error.code, error.message, hint);
   });
   conclude(given, { kernel, id }, outcome, printer);
   if (isInterrupted && process.exitCode === 1) process.exitCode = INTERRUPTED;
@@ -91,6 +93,10 @@ export async function showCell(given: Arguments): Promise<void> {
   conclude(given, { kernel: kernel.id, id }, cell, printer);
 }
 
+function logsCommand(kernel: string, id: string): string {
+  return `nbos logs ${kernel.slice(0, KERNEL_ID_CHARS)} --id ${id} --follow`;
+}
+
 function conclude(
   given: Arguments,
   { kernel, id }: { kernel: string; id: string },
@@ -100,9 +106,11 @@ function conclude(
   const printed = printer.close();
   if (isSet(given, 'json')) printResult(given, '', { kernel, id, state, count, ...printed });
   else if (isUnfinished({ state })) {
-    const command = `nbos logs ${kernel.slice(0, KERNEL_ID_CHARS)} --id ${id} --follow`;
+    const command = logsCommand(kernel, id);
     printNote(given, `NotebookOS: the cell is still ${state}. To see its output: ${command}`);
   } else if (state === 'aborted' && !printer.hasError)
     printer.note('the cell was cancelled: a cell before it failed, or the kernel was stopped.');
+  else if (state === 'error' && !printer.hasError)
+    printer.note('the cell has failed or was interrupted. Its output is gone, as after a restart.');
   process.exitCode = isUnfinished({ state }) ? UNFINISHED : Number(state !== 'ok');
 }

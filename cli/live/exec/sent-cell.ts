@@ -86,8 +86,7 @@ export class SentCell {
       if (this.#reply !== undefined) return { cell: 0, msgId: this.#id, count: 0, state: 'error' };
       await sleep(POLL_MS);
     }
-    const hint = 'It may still run: check with nbos logs.';
-    throw new NbosError('gateway-unreachable', 'the gateway has not confirmed the cell', hint);
+    throw new NbosError('gateway-unreachable', 'the gateway has not confirmed the cell');
   }
 
   #take(type: string, message: JupyterMessage): void {

@@ -205,4 +205,23 @@ testWithPart(test, missingKernel, 'on a laptop, after nbos login, also with a fo
   assert.is((await nbos(['exec', 'server:a.ipynb', 'x'], { cwd })).status, 1);
 });
 
+testWithPart(
+  test,
+  missingKernel,
+  'a cell that a restart has interrupted is not silent',
+  async () => {
+    const code = "steps = 7; print('begun', flush=True); import time; time.sleep(600)";
+    const sent = await works(['exec', 'long.ipynb', '--create', '--detach', '--json', code]);
+    const logs = ['logs', 'long.ipynb', '--id', JSON.parse(sent).id];
+    await system.until('it runs', async () => (await nbos(logs)).stdout.includes('begun'));
+    await system.restart();
+    const next = await nbos(['exec', 'long.ipynb', 'steps']);
+    assert.is(next.stdout, '7\n');
+    assert.match(next.stderr, 'cell [1] did not finish');
+    const { status, stderr } = await nbos(logs);
+    assert.is(status, 1);
+    assert.match(stderr, 'failed or was interrupted');
+  },
+);
+
 test.run();
