@@ -81,6 +81,7 @@ export function wholeNumber(
   const from = min > Number.MIN_SAFE_INTEGER ? ` from ${min}` : '';
   const to = max < Number.MAX_SAFE_INTEGER ? ` to ${max}` : '';
   return numberOrWord(describe, {
+    ...(more.default !== undefined && { defaultDescription: String(more.default) }),
     ...more,
     coerce: once(name, (text) => {
       const value = Number(text);

@@ -67,10 +67,10 @@ export async function roomTold(): Promise<Told> {
 export function leasesTold(whyNot: string, hasContainers: boolean): Told {
   if (whyNot === '') return ok('GPU leases are enforced');
   const cure = hasContainers
-    ? 'To turn that on, run as root on the machine of the Docker engine, with bpftool installed.'
-    : 'To turn that on, use containers: sudo nbos install --docker, or sudo nbos up --docker';
+    ? 'To block it from the start, run as root on the machine of the Docker engine, with bpftool installed.'
+    : 'To block it from the start, use containers: sudo nbos install --docker, or sudo nbos up --docker';
   return warning(
     `GPU leases are not enforced: ${whyNot}`,
-    `A kernel that takes a neighbour's GPU is stopped only afterwards. ${cure}`,
+    `A kernel can open a GPU that it was not given, and is stopped only afterwards. ${cure}`,
   );
 }

@@ -125,8 +125,10 @@ async function filesIn(data: string, folder: string): Promise<string[]> {
 export async function writeBackup(path: string, backup: Backup): Promise<void> {
   const body = `${JSON.stringify(backup, null, 1)}\n`;
   const head = { kind: KIND, v: FORMAT, bytes: Buffer.byteLength(body), sha256: sumOf(body) };
-  await writeWhole(path, `${JSON.stringify(head)}\n${body}`).catch((error: Error) => {
-    throw new NbosError('file-unwritable', `${path}: ${error.message}`);
+  await writeWhole(path, `${JSON.stringify(head)}\n${body}`).catch((error) => {
+    if (error.code !== 'ENOENT')
+      throw new NbosError('file-unwritable', `${path}: ${error.message}`);
+    throw new NbosError('file-unwritable', `${path}: its directory does not exist`, 'Create it.');
   });
 }
 

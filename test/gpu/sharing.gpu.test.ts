@@ -93,7 +93,7 @@ onPretend(test, 'an error that sharing has caused says so, and the next run has 
   const bob = await lab.notebook();
   await bob.printed('runs = 0');
   const code = 'runs += 1; model = tiny.load(6000); print(runs)';
-  assert.match(await bob.failure(code), 'it shared. Others had used or booked 3.3 GB');
+  assert.match(await bob.failure(code), 'it shared. Others had used or reserved 3.3 GB');
   assert.is(await bob.printed(code), '2');
   await lab.untilState(ann, 'parked');
   assert.not.match(await bob.failure(code), 'shared', 'this error is its own');

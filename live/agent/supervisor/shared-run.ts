@@ -159,7 +159,7 @@ export class SharedRun {
     }
     this.isExhausted = true;
     const where = wasShared
-      ? `a GPU that it shared. Others had used or booked ${gbText(this.#neighbours.mb)} of it`
+      ? `a GPU that it shared. Others had used or reserved ${gbText(this.#neighbours.mb)} of it`
       : 'its GPU, but another one of this server has more';
     const stuckMb = devices.stuckMb();
     const caveat =
