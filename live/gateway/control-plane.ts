@@ -442,9 +442,10 @@ export class ControlPlane {
     if (notice.t === 'agent-beat') this.gaps.reported(host, notice.unheard);
     this.waiters.changed();
     const known = this.hosts.get(host);
-    if (notice.t === 'agent-beat' && notice.leaves && known !== undefined)
-      this.drains.leaves(known);
-    if (notice.t === 'agent-beat' && notice.timeLimitMs && known && this.recovery.isDone)
+    // Until its kernels are recovered a host looks empty, and a drain would release it at once.
+    if (notice.t !== 'agent-beat' || known === undefined || !this.recovery.isDone) return;
+    if (notice.leaves) this.drains.leaves(known);
+    if (notice.timeLimitMs)
       this.#timeLimits.announced(known, notice.timeLimitMs - notice.at, notice.timeLimitMs);
   }
 
