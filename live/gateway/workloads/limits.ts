@@ -3,7 +3,7 @@ import { defaultsOf, optionsOf } from '../../limits.ts';
 const MIB = 1024 * 1024;
 
 const WORKLOADS = {
-  workloadSilentMs: [30_000, 'silence after which a trace replay counts as failed'],
+  workloadSilentMs: [30_000, 'silence after which a remote trace replay counts as failed'],
   workloadsKept: [100, 'most trace replays listed; the oldest finished one is dropped'],
   traceBytes: [256 * MIB, 'largest trace that may be uploaded'],
   tracesKept: [20, 'most uploaded or synthetic traces; the oldest is dropped'],

@@ -22,6 +22,11 @@ import { type Entry, Records } from './workload-list.ts';
 
 const POLL_MS = 1_000;
 /** How long trace replay processes may take to close their notebooks when the system stops. */
+/**
+ * A replay process sends no reports while it simulates or writes its results. One that is known to
+ * be alive may take this long for that.
+ */
+const MAX_COMPUTING_MS = 1_800_000;
 const END_MS = 10_000;
 const REPORT_FILE = 'report.html';
 const EVERYONE = { id: '', admin: true };
@@ -286,9 +291,11 @@ export class Workloads {
       if (!isActive(workload)) continue;
       const [host, pid] = workload.player.split('/');
       // A replay process that an earlier gateway started is not our child, so poll its pid.
-      if (isOurs && host === hostname() && !exists(Number(pid))) this.#ended(entry, 'unknown');
-      else if (performance.now() - heardAt > workloadSilentMs)
-        this.#end(entry, 'failed', `its player was silent for ${workloadSilentMs / 1000} s`);
+      const isLocal = isOurs && host === hostname();
+      const limitMs = isLocal ? Math.max(workloadSilentMs, MAX_COMPUTING_MS) : workloadSilentMs;
+      if (isLocal && !exists(Number(pid))) this.#ended(entry, 'unknown');
+      else if (performance.now() - heardAt > limitMs)
+        this.#end(entry, 'failed', `its player was silent for ${limitMs / 1000} s`);
     }
   }
 

@@ -171,6 +171,23 @@ test('a player that falls silent has failed, and its notebooks are shut down', a
   assert.is([...kernels.kernels.values()][0]!.fields.path, 'replay/bigger/s1.ipynb');
 });
 
+test("the gateway's own player may be silent while it computes", async () => {
+  const script = join(folder, 'player.mjs');
+  writeFileSync(script, 'setTimeout(() => undefined, 60_000);');
+  mkdirSync(join(folder, 'named'));
+  writeFileSync(join(folder, 'named', 't.csv'), TIRESIAS);
+  const workloads = await opened({ workloadSilentMs: 1 }, [process.execPath, script]);
+  const { player } = await workloads.start({ name: 'own', trace: 't.csv', speed: 10 });
+  try {
+    workloads.report('remote', report('a/1', { isFirst: true }));
+    await until(() => workloads.get('remote').state === 'failed');
+    assert.is(workloads.get('own').state, 'starting');
+  } finally {
+    process.kill(Number(player.split('/')[1]));
+  }
+  await until(() => workloads.get('own').state === 'failed');
+});
+
 test('a player that dies is shown with what it said last, and never sees a token typed', async () => {
   const script = join(folder, 'player.mjs');
   const told = 'process.env.NBOS_TOKEN + process.env.NODE_TLS_REJECT_UNAUTHORIZED';
