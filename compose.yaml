@@ -30,6 +30,7 @@ x-host: &host
     XDG_RUNTIME_DIR: /run/nbos-compose
   volumes:
     - /var/run/docker.sock:/var/run/docker.sock
+    - ./live/compose/nbos:/usr/local/sbin/nbos:ro
     - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
     - ${NBOS_DIR:-/srv/nbos}/private/secrets/agent:/run/secrets:ro
     - ${NBOS_DIR:-/srv/nbos}/private/store:/store
@@ -95,6 +96,7 @@ services:
       interval: 3s
       start_period: 2m
     volumes:
+      - ./live/compose/nbos:/usr/local/sbin/nbos:ro
       - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
       - ${NBOS_DIR:-/srv/nbos}/private/secrets/gateway:/run/secrets:ro
       - ${NBOS_DIR:-/srv/nbos}/private/gateway:/data/nbos

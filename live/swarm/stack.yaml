@@ -1,5 +1,7 @@
 # NotebookOS on a Docker Swarm: one gateway, and an agent on each node that runs kernels.
 #
+# It needs a Swarm (docker swarm init, docker swarm join), and the command nbos on one machine.
+#
 #   docker build -f live/swarm/Dockerfile -t notebookos/nbos:1 .   # in a checkout: on each node,
 #   docker build -t notebookos/kernel:1 live/image                 # or for a registry of yours
 #   export NBOS_SECRETS=$HOME/nbos-secrets                         # never in a checkout
@@ -100,9 +102,9 @@ services:
       - --network=${NBOS_NETWORK:-nbos}
       - --store=${NBOS_STORE:-redis://store:6379/0/nbos}
       - --workspace=/srv/notebooks
-      # An update waits this long, at most a day, for a node's cells and jobs to finish. Then it
-      # interrupts the cells and saves their variables, and ends the jobs.
-      - --set=handOverMs=${NBOS_UPDATE_WAIT:-1h}
+      # An update waits 20 s for cells and jobs. Then it interrupts the cells and saves their
+      # variables. It cannot wait much longer: after a minute, Swarm goes on to the next node.
+      - --set=handOverMs=20000
     environment:
       # By these NVIDIA's toolkit lets a container run nvidia-smi; other nodes ignore them.
       NVIDIA_VISIBLE_DEVICES: all
@@ -116,8 +118,8 @@ services:
       - /var/lib/notebookos:/var/lib/notebookos
       - /srv/notebooks:/srv/notebooks
     secrets: [agents.keys]
-    # Only an upper limit: the agent exits as soon as its kernels have moved or are saved.
-    stop_grace_period: 25h
+    # Time to save large variables. The new agent starts once the old one has released its data.
+    stop_grace_period: 3m
     # What lets it come before the work of kernels on a busy node.
     cap_add: [SYS_NICE]
     deploy:

@@ -14,7 +14,9 @@ export const KEYS: Check = {
   async run({ keys: file }) {
     const { host, hosts } = await readHostKeys(file);
     const whose = host === '' ? 'any host' : `host ${host}`;
-    return [ok(`${file}: keys of ${whose}, which know ${Object.keys(hosts).length} other hosts`)];
+    return [
+      ok(`${file}: keys of ${whose}, with the public keys of ${Object.keys(hosts).length} hosts`),
+    ];
   },
 };
 

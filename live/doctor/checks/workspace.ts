@@ -34,7 +34,9 @@ export const WORKSPACE: Check = {
     const { type } = await statfs(workspace);
     const shared = SHARED[type];
     if (shared !== undefined) return [ok(`${workspace} is on ${shared}`)];
-    if (join === '') return [ok(`${workspace} is on a disk of this machine`)];
+    // A host that joins over loopback, as under Compose, shares the gateway's machine.
+    if (join === '' || /^(tcp:\/\/)?(127\.0\.0\.1|localhost|\[::1\]):\d+$/.test(join))
+      return [ok(`${workspace} is on a disk of this machine`)];
     return [
       warning(
         `${workspace} is on a disk of this machine, which other hosts do not see`,

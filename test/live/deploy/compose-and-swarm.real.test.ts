@@ -79,11 +79,9 @@ async function composeUp(flags = ''): Promise<void> {
   await until(`${IN_GATEWAY} hosts`, /h1 +up/);
 }
 
-/** Starts a cell that sets `steps` to 7, and then runs until the file NOTEBOOK.end exists. */
+/** Starts a cell that sets `steps` to 7, and then runs until it is interrupted. */
 async function startTraining(notebook: string, nbos: string): Promise<void> {
-  const code = `import os, time; steps = 7; print('trains', flush=True)
-while not os.path.exists('${notebook}.end'): time.sleep(0.1)
-steps = 8`;
+  const code = "import time; steps = 7; print('trains', flush=True); time.sleep(3600)";
   await sh(`${nbos} exec --create --wait 1s "$@" || [ $? = 75 ]`, `server:${notebook}.ipynb`, code);
   await until(`${nbos} logs ${notebook}.ipynb`, /^trains/m);
 }
@@ -142,6 +140,7 @@ live("a restart keeps a running cell's progress, and says so under the next cell
 
 live("the doctor checks the agent's machine, and `nbos` in a kernel says what to use", async () => {
   assert.match(await sh('docker compose run --rm doctor'), /notebookos\/kernel:compose/);
+  assert.match(await sh(`${IN_GATEWAY} doctor 2>&1 || true`), 'docker compose run --rm doctor');
   assert.match(await cell('long', '!nbos status'), /Run as a job/);
 });
 
@@ -238,15 +237,13 @@ live("the Swarm's agents lend whole GPUs and say so, and each newcomer gets one"
   await until(`${onSwarm()} status`, /(node\d:0 .*\.ipynb.*\n){3}parked/);
 });
 
-live("an update of the Swarm's agents lets a running cell finish", async () => {
+live("an update of the Swarm's agents keeps a running cell's progress", async () => {
   await startTraining('training', onSwarm());
-  const row = await until(`${onSwarm()} kernels`, /training\.ipynb.*node\d\*/);
-  await sh('docker service update --detach --force --update-parallelism 0 nbos_agent');
-  await until(`${onSwarm()} hosts`, new RegExp(`${row.slice(-6, -1)} +draining`));
-  writeFileSync(join(machines.srv, 'notebooks/training.end'), '');
+  await sh('docker service update --detach --force nbos_agent');
+  await until('docker service ps nbos_agent -f desired-state=shutdown -q', /^(\w+\n?){3}/);
   await until("docker service inspect -f '{{.UpdateStatus.State}}' nbos_agent", /completed/);
   await until(`${onSwarm()} hosts`, /(node\d +up.*\n?){3}/);
-  assert.is(await cell('training', 'steps', onSwarm()), '8');
+  assert.is(await cell('training', 'steps', onSwarm()), '7');
 });
 
 live('variables outlast the node that ran their cell', async () => {

@@ -163,6 +163,7 @@ test('a workspace that is not there, is none, or is a plain folder', async () =>
   assert.match((await at(join(folder, 'none')))[0]!.found, /does not exist/);
   assert.match((await at(file))[0]!.found, /no folder/);
   assert.is((await at(folder))[0]!.level, 'ok');
+  assert.is((await at(folder, '127.0.0.1:7400'))[0]!.level, 'ok');
   const [joined] = await at(folder, 'tcp://h:1');
   assert.is(joined!.level, 'warning');
   assert.match(joined!.found, /other hosts do not see/);
