@@ -240,7 +240,9 @@ live("the Swarm's agents lend whole GPUs and say so, and each newcomer gets one"
 live("an update of the Swarm's agents keeps a running cell's progress", async () => {
   await startTraining('training', onSwarm());
   await sh('docker service update --detach --force nbos_agent');
-  await until('docker service ps nbos_agent -f desired-state=shutdown -q', /^(\w+\n?){3}/);
+  const replaced = `docker service ps nbos_agent -f desired-state=shutdown --format '{{.Node}}' |
+    sort -u | wc -l`;
+  for (const nodes of [/[1-9]/, /[2-9]/, /[3-9]/]) await until(replaced, nodes);
   await until("docker service inspect -f '{{.UpdateStatus.State}}' nbos_agent", /completed/);
   await until(`${onSwarm()} hosts`, /(node\d +up.*\n?){3}/);
   assert.is(await cell('training', 'steps', onSwarm()), '7');
