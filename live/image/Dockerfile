@@ -28,7 +28,7 @@ RUN python3 -m venv --system-site-packages --without-pip /opt/nbos/tools \
 ARG PACKAGES=""
 RUN if [ -n "${PACKAGES}" ]; then \
     PIP_BREAK_SYSTEM_PACKAGES=1 pip install --no-cache-dir ${PACKAGES}; fi
-# Containers cannot reach the gateway, so the command only says where its functions are.
+# The image has no Node and no real `nbos`, so this script tells users what to use instead.
 RUN printf '%s\n' '#!/bin/sh' 'cat >&2 <<END' \
     'nbos: this command cannot run here, because your terminal or kernel is in a container.' \
     'In JupyterLab, "Run as a job" starts a job, and the home page shows the GPUs.' \
