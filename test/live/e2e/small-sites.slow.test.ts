@@ -157,10 +157,8 @@ onSite(
     writeFileSync(join(work, 'go'), '');
     assert.is((await stalled.done)['status'], 'ok');
 
-    const cells = [
-      client.execute(awaiting('never')),
-      client.execute("open('best.pt', 'w').close()"),
-    ];
+    const codes = [awaiting('never'), "open('best.pt', 'w').close()"];
+    const cells = codes.map((code) => client.execute(code));
     const ended = Promise.allSettled(cells.map(({ done }) => done));
     await client.printed('awaits never');
     await system.until(
@@ -172,10 +170,12 @@ onSite(
     await ended;
     site.agent('h1');
     await site.gateway();
-    await system.untilAvailable(
-      'both have ended',
-      async () => (await system.kernel(id)).queue.length === 0,
-    );
+    // The queue also looks empty while the host reads its log, so wait for the cells' replies.
+    await system.untilAvailable('the kernel is listed', () => system.kernel(id));
+    const back = await system.client(id, { session: client.session });
+    const again = cells.map(({ msgId }, at) => back.execute(codes[at]!, { msgId }).done);
+    const statuses = (await Promise.all(again)).map(({ status }) => status);
+    assert.equal(statuses, ['error', 'aborted']);
     assert.not(existsSync(join(work, 'best.pt')), 'the cell behind the failed one has run');
     assert.is((await (await system.client(id)).run('print(os.sep)')).text, '/\n');
   },
