@@ -202,6 +202,8 @@ export interface SessionOpened {
   isStored?: boolean;
   /** the only host that may get the session's containers, because room was booked there */
   onlyHost?: number | undefined;
+  /** the session whose variables this one copies, and so needs about as much GPU memory */
+  forkOf?: number | undefined;
 }
 /** Asks to close a session. Its kernel stops once all its submitted cells are answered. */
 export interface SessionClosed {

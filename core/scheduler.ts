@@ -48,7 +48,7 @@ import { settle } from './settle.ts';
 import { gpusMeasured, gpuVacated, observeKept, sessionReset } from './sharing/reports.ts';
 import { markHost } from './state/marks.ts';
 import { ZERO } from './state/resources.ts';
-import { newSession } from './state/session.ts';
+import { gpuUseOf, newSession } from './state/session.ts';
 import { restoreState, type Snapshot, takeSnapshot } from './state/snapshot.ts';
 import { addSession, type CoreOptions, newState, type State } from './state/state.ts';
 import { advanceTotals } from './state/totals.ts';
@@ -184,6 +184,8 @@ function openSession(state: State, event: SessionOpened): void {
   const session = newSession(id, need, gpuType, at, replicas ?? state.config.replicas);
   session.user = event.user ?? -1;
   if (event.onlyHost !== undefined) session.onlyHost = event.onlyHost;
+  const neededMb = state.sessions[event.forkOf ?? -1]?.gpuUse?.neededMb;
+  if (neededMb) gpuUseOf(session).neededMb = neededMb;
   addSession(state, session);
   if (isStored || !state.keepsKernels || !couldEverFit(state, need, gpuType)) return;
   openKernel(state, session);

@@ -96,6 +96,15 @@ test('a newcomer is capped at what a running cell books', async () => {
   assert.equal(site.seen, ['error 1']);
 });
 
+test("a fork's first cell waits until the size of its original is free", async () => {
+  const { site, train, ann, bob } = await server();
+  await ann.run([load(3_000)]);
+  const fork = await site.open({}, ann);
+  await train(bob, [load(200)], { need: vectorForGpus(750) });
+  assert.ok(await fork.run([load(3_000)]));
+  assert.ok(site.seen.includes('wait 2'), site.seen.join());
+});
+
 test('a parked process does not return to memory that a running cell was promised', async () => {
   const { site, train, ann, bob } = await server();
   await bob.run([load(5_000)]);

@@ -85,7 +85,7 @@ export class Site {
     this.post({ kind: 'host-up', host: 0 });
   }
 
-  async open(person: Partial<Person> = {}): Promise<Kernel> {
+  async open(person: Partial<Person> = {}, forkOf?: Kernel): Promise<Kernel> {
     const session = this.kernels.length;
     const kernel = new Kernel(this, session, person);
     this.kernels.push(kernel);
@@ -95,6 +95,7 @@ export class Site {
       need: NEED,
       gpuType: '',
       user: person.isScript ? 99 : session,
+      forkOf: forkOf?.session,
     });
     await this.pass(3 * TICK_MS);
     return kernel;

@@ -153,7 +153,7 @@ export class Kernels implements KernelService {
    * Starts an empty kernel for a fork, which no notebook can claim yet. It shares the original's
    * `stateKey` and hash seed, because it must load the original's saved variables.
    */
-  startCopy({ meta: original }: LiveKernel, path: string): Promise<LiveKernel> {
+  startCopy({ meta: original, session: forkOf }: LiveKernel, path: string): Promise<LiveKernel> {
     this.#refuseIfDraining();
     const { file: _file, loss: _loss, detachedAt: _detachedAt, ...shared } = original;
     const { KERNEL_ID: _id, ...env } = original.env;
@@ -168,7 +168,7 @@ export class Kernels implements KernelService {
       createdAt: Date.now(),
       session: this.#options.table.newSession(),
     };
-    return this.#start(meta, undefined, { isFork: true });
+    return this.#start(meta, undefined, { forkOf });
   }
 
   /**
@@ -206,7 +206,7 @@ export class Kernels implements KernelService {
     wanted: KernelMeta,
     notice: KernelNotice | undefined,
     request: Pick<CreateKernel, 'isJob' | 'isTemporary' | 'onlyHost' | 'signal'> & {
-      isFork?: true;
+      forkOf?: number;
     },
   ): Promise<LiveKernel> {
     const { table, loop, log, quotas, allowance } = this.#options;
@@ -219,7 +219,9 @@ export class Kernels implements KernelService {
     // Each notebook may have a temporary kernel at once, as when an editor restores its tabs.
     this.#delete(retainedBeyond(table, meta.userId, request.isTemporary ? 2 * most : most));
     const { state } = loop.core;
-    const isDeferred = scalesToZero(state) && !request.isFork && !meta.visits;
+    const { onlyHost, forkOf } = request;
+    const isFork = forkOf !== undefined;
+    const isDeferred = scalesToZero(state) && !isFork && !meta.visits;
     const life = isDeferred ? new Life(meta, 'archived', true) : new Life(meta);
     const kernel = new LiveKernel(life, meta.session);
     kernel.own.activity.claimedUntil = Number.POSITIVE_INFINITY;
@@ -229,7 +231,7 @@ export class Kernels implements KernelService {
     this.#options.onNamed(kernel);
     const { session } = kernel;
     const { need, gpuType, replicas } = meta;
-    const opened = { session, need, gpuType, replicas, onlyHost: request.onlyHost };
+    const opened = { session, need, gpuType, replicas, onlyHost, forkOf };
     if (isDeferred) {
       // A host may take hours, and clients wait for a new kernel only for seconds. The kernel
       // therefore begins as an empty archived one, and its first cell asks for a host.
@@ -246,7 +248,7 @@ export class Kernels implements KernelService {
       await this.remove(kernel.id);
       throw error;
     }
-    if (!request.isFork) kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
+    if (!isFork) kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     return kernel;
   }
 

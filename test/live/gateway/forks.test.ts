@@ -1,4 +1,5 @@
 import * as assert from 'uvu/assert';
+import { gpuUseOf } from '../../../core/state/session.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, startKit, stopKit, USER } from './control-plane-kit.ts';
 
@@ -18,9 +19,12 @@ test('only its owner can fork a kernel, and not even an admin', async () => {
     for (const admin of [false, true])
       assert.match(await fork({ id: 'bob', admin }), "only a kernel's owner");
     assert.is(agents.groups.size, 1);
+    const { sessions } = controlPlane.loop.core.state;
+    gpuUseOf(sessions[controlPlane.table.get(id)!.session]!).neededMb = 3_000;
     assert.is(await fork(USER), 'b.ipynb');
     const made = [...controlPlane.table].at(-1)!;
     assert.is(made.line.count, 1);
+    assert.is(sessions[made.session]!.gpuUse?.neededMb, 3_000);
     assert.equal(
       made.notices.take().map(({ kind }) => kind),
       ['forked'],
