@@ -3,6 +3,7 @@ import {
   type NamedGpu,
   type NamedHolder,
   type NamedUsage,
+  parkedText,
   queueText,
   stateText,
   whatText,
@@ -150,7 +151,7 @@ function Listed({ title, kind, holders, canChoose }: ListedProps) {
             holder={holder}
             kind={kind}
             place={title}
-            state={kind === 'queued' ? queueText(holder, at) : stateText(holder)}
+            state={kind === 'queued' ? queueText(holder, at) : parkedText(holder)}
             canChoose={canChoose}
           />
         ))}

@@ -62,6 +62,11 @@ export function stateText({ state, forMs, leasedShare, isStuck }: NamedHolder): 
     .join(', ');
 }
 
+/** What a parked holder does. Its cell counts as running from the moment that it gets its GPU. */
+export function parkedText(holder: NamedHolder): string {
+  return holder.state === 'running' ? 'returning to its GPU' : stateText(holder);
+}
+
 /** The place of a waiting cell in the queue, which counts from 0. */
 export function queueText({ forMs = 0, isParked }: NamedHolder, place: number): string {
   const rank = place === 0 ? 'next' : `number ${place + 1}`;

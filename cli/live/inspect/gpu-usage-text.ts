@@ -3,6 +3,7 @@ import {
   type NamedGpu,
   type NamedHolder,
   type NamedUsage,
+  parkedText,
   queueText,
   stateText,
   whatText,
@@ -22,7 +23,7 @@ export function gpuUsageText({ gpus, parked, waiting }: NamedUsage): string {
     ...group(
       'parked in RAM',
       '',
-      parked.map((each) => rowOf(each, stateText(each))),
+      parked.map((each) => rowOf(each, parkedText(each))),
     ),
     ...group(
       'waiting',
