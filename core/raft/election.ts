@@ -12,6 +12,8 @@ import { tally } from './quorum.ts';
 
 /** Advances the election timer, and campaigns when it expires. */
 export function tickElection(m: Member): void {
+  // On a disk that is slower than the timeout, each election would end before its first vote.
+  if (m.role === 'candidate' && !m.votes.has(m.id)) return;
   m.electionElapsed++;
   if (m.electionElapsed < m.electionTimeout || !m.mayCampaign) return;
   campaign(m);

@@ -165,4 +165,18 @@ test('10.2.1: the leader’s appends leave before its own write, its votes never
   assert.ok(vote.mustSync);
 });
 
+for (const voters of [1, 3])
+  test(`3.8: the time to write its own vote does not end an election among ${voters}`, () => {
+    const group = Group.of(voters, PLAIN);
+    const { node, storage } = group.at(1);
+    node.campaign();
+    const vote = node.ready()!;
+    group.tick(1, 100);
+    storage.write(vote);
+    node.advance();
+    assert.equal([node.role, node.term], [voters === 1 ? 'leader' : 'candidate', 1]);
+    group.tick(1, 100);
+    assert.is(node.term, voters === 1 ? 1 : 2, 'an election without a majority does end');
+  });
+
 test.run();
