@@ -132,7 +132,8 @@ open('full', 'w').close()
 print(os.getcwd())`;
 
 ifParking(test)('a parked model that had no room on disk is saved once there is', async () => {
-  const host = await OneHost.up([], 1, []);
+  // The model exceeds this limit, so its copy would be a temporary file.
+  const host = await OneHost.up(['gpuCopyMb=2'], 1, []);
   try {
     const ann = await host.notebook();
     const isHeldBack = async () => (await host.system.kernel(ann.id)).pinKinds?.includes('disk');

@@ -6,6 +6,8 @@ looked at. A capture therefore looks only at the units that it is told to.
 
 from __future__ import annotations
 
+import contextlib
+import errno
 import mmap
 import os
 import re
@@ -50,7 +52,9 @@ class Copies:
         # whether `staged` has all that the capture met
         self.is_complete = True
         self.error = ''
+        # bytes of host memory that the copies may take at most, and have taken
         self.room: int | None = None
+        self.held = 0
 
     def left_alone(self, registry: Any, names: dict) -> set[str]:
         """Ids of units that this capture must not look at, unless a name of theirs was rebound."""
@@ -89,20 +93,20 @@ class Copies:
         return None
 
     def buffer(self, torch: Any, nbytes: int) -> Any:
-        """Host memory for a copy. What exceeds the kernel's allowance lies in a temporary file."""
+        """Host memory for a copy. What exceeds the kernel's allowance lies in a temporary file.
+
+        Without disk space the allowance is ignored: a process that has no copies cannot be parked.
+        """
         if self.room is None:
-            self.room = min(HELPER.copy_bytes, host_room() // 2)
-        if nbytes <= self.room or nbytes < mmap.PAGESIZE:
-            self.room -= nbytes
-            BUDGET.hold_copies(nbytes)
-            return torch.empty(nbytes, dtype=torch.uint8, device='cpu')
-        disk = Disk()
-        if disk.free < disk.free_needed_for(nbytes):
-            raise OSError('neither memory nor disk has room for a copy')
-        with tempfile.TemporaryFile(dir=os.path.join(HELPER.directory, 'spool')) as file:
-            # A full disk must raise here: a write to the map would end the process.
-            os.posix_fallocate(file.fileno(), 0, nbytes)
-            return torch.frombuffer(mmap.mmap(file.fileno(), nbytes), dtype=torch.uint8)
+            self.room = host_room() // 2
+        if nbytes >= mmap.PAGESIZE and self.held + nbytes > min(HELPER.copy_bytes, self.room):
+            with contextlib.suppress(OSError):
+                return torch.frombuffer(temporary_map(nbytes), dtype=torch.uint8)
+            if self.held + nbytes > self.room:
+                raise OSError('neither memory nor disk has room for a copy')
+        self.held += nbytes
+        BUDGET.hold_copies(nbytes)
+        return torch.empty(nbytes, dtype=torch.uint8, device='cpu')
 
     def by_library(self, pickler: Any, card: int, nbytes: int) -> bool:
         """Notes an object that its own library copies off a card; whether it may do so now."""
@@ -111,6 +115,17 @@ class Copies:
         self.meet(nbytes)
         self.is_complete = False
         return not self.is_put_off
+
+
+def temporary_map(nbytes: int) -> mmap.mmap:
+    """Raises OSError if the disk has no room."""
+    disk = Disk()
+    if disk.free < disk.free_needed_for(nbytes):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    with tempfile.TemporaryFile(dir=os.path.join(HELPER.directory, 'spool')) as file:
+        # A full disk must raise here: a write to the map would end the process.
+        os.posix_fallocate(file.fileno(), 0, nbytes)
+        return mmap.mmap(file.fileno(), nbytes)
 
 
 def watching_cards(cls: type, handler: Callable | None) -> Callable | None:

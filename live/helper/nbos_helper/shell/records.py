@@ -350,7 +350,8 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
             HELPER.verified = False
             BACKLOG.cards_failed(copies)
             if is_flush:
-                raise RuntimeError('the values on the GPU cannot be read now') from None
+                cause = f' ({copies.error})' if copies is not None and copies.error else ''
+                raise RuntimeError(f'the values on the GPU cannot be read now{cause}') from None
             return None
         except Exception:
             forget_captured()
