@@ -1,17 +1,12 @@
-import { readField } from '../../jupyter/fields.ts';
-import { bytesOf } from '../../jupyter/headers.ts';
 import type { EndEntry } from '../../log/entries.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import { lagOf } from '../../log/pins.ts';
-import type { DecidedCell } from '../../log/summaries.ts';
+import { isEndedByStop, STOP_CAUSE, STOP_ERROR } from '../../log/server-stop.ts';
 
 /**
  * What a user is told when a stopping agent interrupts their cell. The agent does so because ending
  * the kernel's process would lose the cell's progress.
  */
-
-const ERROR_NAME = 'ServerStopped';
-const CAUSE = 'its server was stopped or restarted';
 
 export const INTERRUPT_NOTE =
   'NotebookOS: this cell is interrupted, because its server is being stopped or restarted.\n';
@@ -21,10 +16,8 @@ export const INTERRUPT_NOTE =
  * KeyboardInterrupt would let the cells behind it run with a half-trained model.
  */
 export function stoppedReply(count: number): EndEntry['reply'] {
-  const evalue = `The cell was interrupted, because ${CAUSE}.`;
-  const error = { ename: ERROR_NAME, evalue, traceback: [`${ERROR_NAME}: ${evalue}`] };
   const rest = { execution_count: count, payload: [], user_expressions: {} };
-  return { content: JSON.stringify({ status: 'error', ...error, ...rest }), metadata: '{}' };
+  return { content: JSON.stringify({ status: 'error', ...STOP_ERROR, ...rest }), metadata: '{}' };
 }
 
 /**
@@ -36,13 +29,9 @@ export function noteAfterStop(log: KernelLog, count: number): string {
   // Silent requests repeat the count of the cell before them, and cells that never ran have 0.
   const lastCount = decided.findLast((each) => each.count > 0)?.count;
   const ofOtherCount = decided.findLastIndex((each) => each.count > 0 && each.count !== lastCount);
-  const wasStopped = decided.slice(ofOtherCount + 1).some(hasStoppedReply);
+  const wasStopped = decided.slice(ofOtherCount + 1).some(({ entry }) => isEndedByStop(entry));
   if (!wasStopped || lastCount !== count - 1) return '';
   // If the save has failed, as on a full disk, the Python helper's own note says what is lost.
   const kept = lagOf(log) === '' ? ' Your variables are as that cell left them.' : '';
-  return `NotebookOS: cell [${lastCount}] did not finish, because ${CAUSE}.${kept}\n`;
-}
-
-function hasStoppedReply({ entry }: DecidedCell): boolean {
-  return entry.type === 'end' && readField(bytesOf(entry.reply.content), 'ename') === ERROR_NAME;
+  return `NotebookOS: cell [${lastCount}] did not finish, because ${STOP_CAUSE}.${kept}\n`;
 }

@@ -1,4 +1,5 @@
 import type { SubmitEntry } from '../../log/entries.ts';
+import { isEndedByStop, STOP_ERROR } from '../../log/server-stop.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import { abortAnswer, answerOf } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -17,7 +18,15 @@ export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): v
     return;
   }
   kernel.activity.used(Date.now());
+  const showError = (error: object): void =>
+    delivery.broadcast(
+      kernel,
+      answerOf('error', kernel.id, header, JSON.stringify(error)),
+      cell.cell,
+    );
   if (decision?.type === 'end') {
+    // Notebooks show errors only from iopub, and this one is the agent's, not the kernel's.
+    if (isEndedByStop(decision)) showError(STOP_ERROR);
     const { content, metadata } = decision.reply;
     const reply = answerOf('execute_reply', kernel.id, header, content, metadata);
     delivery.answer(kernel, asker, 'shell', reply, cell.cell);
@@ -25,10 +34,7 @@ export function sendReply(delivery: Delivery, kernel: LiveKernel, cell: Cell): v
     const { reply, error } = abortAnswer(decision.entry, cell.count);
     const { id } = kernel;
     if (cell.attempt === 0) delivery.status(kernel, 'busy', header, cell.cell);
-    if (error !== null) {
-      const said = answerOf('error', id, header, JSON.stringify(error));
-      delivery.broadcast(kernel, said, cell.cell);
-    }
+    if (error !== null) showError(error);
     const message = answerOf('execute_reply', id, header, JSON.stringify(reply));
     delivery.answer(kernel, asker, 'shell', message, cell.cell);
   }

@@ -1,4 +1,5 @@
 import { Periodic } from '../../async/periodic.ts';
+import { isEndedByStop } from '../../log/server-stop.ts';
 import type { AgentHello, AgentNotice, KernelReport, OpenCell } from '../../wire/messages.ts';
 import type { Cells } from '../cells/cells.ts';
 import { startedAtOf, submittedAtOf } from '../cells/core-terms.ts';
@@ -295,11 +296,9 @@ export class Recovery {
       const cell = decidedCell(kernel, decided, undefined);
       kernel.audience.expect(session);
       // Rebooted hosts do not know which replies were sent, but the reboot has ended this cell.
-      const isUnseen =
-        replied === undefined &&
-        decided === best.decided.at(-1) &&
-        entry.type === 'abort' &&
-        entry.entry.reason === 'executor-died';
+      const isEndedByReboot =
+        entry.type === 'abort' ? entry.entry.reason === 'executor-died' : isEndedByStop(entry);
+      const isUnseen = replied === undefined && decided === best.decided.at(-1) && isEndedByReboot;
       if (!isUnseen && !isMissed(kernel, decided, replied)) {
         rememberAs(kernel, cell, entry);
         continue;

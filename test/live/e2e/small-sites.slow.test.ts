@@ -213,10 +213,13 @@ for (const hosts of [['h1'], ['h1', 'h2', 'h3']])
       for (const host of hosts) site.agent(host);
       await site.gateway();
       await site.allUp();
-      await system.untilAvailable(
-        'both have ended',
-        async () => (await system.kernel(id)).queue.length === 0,
-      );
+      await system.untilAvailable('the kernel is listed', () => system.kernel(id));
+      const back = await system.client(id, { session: client.session });
+      const [stopped, behind] = cells.map(({ msgId }) => back.follow(msgId));
+      assert.is((await stopped!.done)['ename'], 'ServerStopped');
+      const error = stopped!.outputs.findLast(({ header }) => header.msg_type === 'error');
+      assert.is(error?.content['ename'], 'ServerStopped', 'the open page shows it under the cell');
+      assert.is((await behind!.done)['status'], 'aborted');
       assert.not(existsSync(join(work, 'best.pt')), 'the cell behind the interrupted one has run');
       const again = await system.client(id);
       const { text } = await again.run('print(steps)');
