@@ -105,6 +105,20 @@ test("a fork's first cell waits until the size of its original is free", async (
   assert.ok(site.seen.includes('wait 2'), site.seen.join());
 });
 
+test("a user's training is paused for their new cell, until that cell ends", async () => {
+  const { site, train, ann } = await server();
+  const annsOther = await site.open({}, ann);
+  const stopTraining = await train(ann, [load(5_000)]);
+  const stopNewCell = await train(annsOther, [load(5_000)]);
+  await site.pass(900_000);
+  assert.equal(
+    site.seen.filter((each) => each.startsWith('suspend')),
+    ['suspend 0'],
+  );
+  await stopNewCell();
+  await stopTraining();
+});
+
 test('a parked process does not return to memory that a running cell was promised', async () => {
   const { site, train, ann, bob } = await server();
   await bob.run([load(5_000)]);

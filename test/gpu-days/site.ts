@@ -94,7 +94,7 @@ export class Site {
       session,
       need: NEED,
       gpuType: '',
-      user: person.isScript ? 99 : session,
+      user: person.isScript ? 99 : (forkOf?.session ?? session),
       forkOf: forkOf?.session,
     });
     await this.pass(3 * TICK_MS);
