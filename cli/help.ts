@@ -27,7 +27,7 @@ const GROUPS = [
   {
     title: 'For users of notebooks and GPUs',
     commands:
-      'login logout connect cp kernelspec extension status kernels explain exec logs output sleep fork forward shell run jobs cancel release secret',
+      'login logout connect cp kernelspec extension status kernels explain exec logs output sleep shutdown fork forward shell run jobs cancel release secret',
     example: 'nbos logs train.ipynb --follow',
   },
   {

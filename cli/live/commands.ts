@@ -41,6 +41,7 @@ type Inspecting = 'showStatus' | 'showKernels' | 'saveOutput';
 type Changing =
   | 'migrateReplica'
   | 'putToSleep'
+  | 'shutDown'
   | 'recoverKernel'
   | 'causeFault'
   | 'addToken'
@@ -232,6 +233,14 @@ function addChanging(program: Program): void {
     'hibernate a kernel: end its processes until its next cell, and keep its variables',
     { force: flag('also if it holds values that cannot move, which are then lost') },
     change('putToSleep'),
+    KERNEL,
+  );
+  addCommand(
+    program,
+    'shutdown <kernel>',
+    'stop a kernel and its cells; its variables are kept as those of a closed notebook',
+    { delete: flag('delete its variables for good, to free their disk space') },
+    change('shutDown'),
     KERNEL,
   );
   addCommand(

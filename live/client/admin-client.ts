@@ -111,6 +111,11 @@ export class AdminClient {
     await this.send(`/nbos/kernels/${kernel}/sleep`, wanted);
   }
 
+  async shutDown(kernel: string, deletesVariables: boolean): Promise<void> {
+    const wanted = { method: 'DELETE', timeoutMs: MIGRATION_MS };
+    await this.send(`/api/kernels/${kernel}?${deletesVariables ? 'final' : 'stop'}`, wanted);
+  }
+
   fork(kernel: string, body: ForkRequest): Promise<ForkAnswer> {
     const wanted = { method: 'POST', body, timeoutMs: MIGRATION_MS };
     return this.json(`/nbos/kernels/${kernel}/fork`, wanted);

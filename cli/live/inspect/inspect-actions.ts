@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { stripVTControlCharacters } from 'node:util';
 import { counted } from '../../../core/text.ts';
 import type { KernelStatus } from '../../../live/api/admin-types.ts';
 import { AdminClient, kernelNamed } from '../../../live/client/admin-client.ts';
@@ -84,7 +85,12 @@ export async function showLogs(given: Arguments): Promise<void> {
     if (wanted.length > 1) process.stdout.write(`[${cell.count || cell.cell}] ${cell.state}\n`);
     await readOutputs(client, kernel.id, cell.msgId, {
       follows: follows && cell === wanted.at(-1),
-      onOutput: (output) => process.stdout.write(outputsText([output])),
+      onOutput: (output) => {
+        const text = outputsText([output]);
+        // IPython colours tracebacks, whoever reads them.
+        const isPlain = !process.stdout.isTTY && output.output_type === 'error';
+        process.stdout.write(isPlain ? stripVTControlCharacters(text) : text);
+      },
     });
   }
   if (isSet(given, 'json')) printResult(given, '', all);

@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { pinsOf } from '../../log/pins.ts';
+import { lagOf, pinsOf } from '../../log/pins.ts';
 import type { ForkedState, ForkSource } from '../../wire/messages.ts';
 import {
   currentTarget,
@@ -10,6 +10,8 @@ import {
   loadedCondition,
   writtenFiles,
 } from './target.ts';
+
+const WAIT_FOR_SAVE = 'Variables are saved between cells, so try again when no cell runs';
 
 /** The state with which a fork begins. @throws NbosError request-refused, change-refused */
 export function forkedState(log: KernelLog, { at, force }: ForkSource): ForkedState {
@@ -21,11 +23,12 @@ export function forkedState(log: KernelLog, { at, force }: ForkSource): ForkedSt
     gaps.length > 0 && `Not saved, and so not in the fork: ${listText(gaps, '; ')}.`,
     files.length > 0 && `Open for writing in both kernels: ${listText(files)}.`,
   ].filter((problem) => problem !== false);
+  const isLagging = at === undefined && lagOf(target.condition) !== '';
   if (problems.length > 0 && !force)
     throw new NbosError(
       'change-refused',
       problems.join(' '),
-      'No fork was made. Close or delete these first, or fork with --force.',
+      `No fork was made. ${isLagging ? WAIT_FOR_SAVE : 'Close or delete these first'}, or fork with --force.`,
     );
   const active = pinsOf(target.condition).filter(({ kind }) => kind === 'activity');
   const notes = [

@@ -199,6 +199,15 @@ testWithPart(test, missingKernel, 'on a laptop, after nbos login, also with a fo
     assert.is(await works(['exec', copy, 'model.pop()'], { cwd }), `'${original}'\n`);
     assert.is(await works(['exec', name, 'len(model)'], { cwd }), '1\n');
   }
+  assert.match(await works(['shutdown', 'server:ann/try.ipynb'], { cwd }), 'kept for 7 days');
+  assert.match(await works(['closed'], { cwd }), 'ann/try.ipynb');
+  assert.is(await works(['exec', 'server:ann/try.ipynb', 'model'], { cwd }), '[]\n');
+  await works(['shutdown', 'server:ann/try.ipynb', '--delete'], { cwd });
+  assert.not.match(await works(['closed'], { cwd }), 'ann/try.ipynb');
+  const deleted = await nbos(['exec', 'server:ann/try.ipynb', 'model'], { cwd });
+  assert.match(deleted.stderr, 'NameError');
+  const logged = await works(['logs', 'server:ann/try.ipynb'], { cwd });
+  assert.match(logged, "NameError: name 'model' is not defined", 'a pipe gets no colours');
   assert.ok(existsSync(join(workspace, 'ann/try.ipynb')));
   const theirs = (await system.status()).kernels.find(({ user }) => user === 'ann')!;
   assert.match((await nbos(['exec', theirs.id, '1'])).stderr, /^kernel-unknown/);
@@ -220,7 +229,7 @@ testWithPart(
     assert.match(next.stderr, 'cell [1] did not finish');
     const { status, stderr } = await nbos(logs);
     assert.is(status, 1);
-    assert.match(stderr, 'failed or was interrupted');
+    assert.match(stderr, 'ServerStopped: The cell was interrupted');
   },
 );
 
