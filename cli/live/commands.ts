@@ -11,7 +11,7 @@ import {
   word,
 } from '../arguments.ts';
 import { DOCTOR_FLAGS } from './doctor-flags.ts';
-import { addExecCommand, OUTPUT_FLAGS } from './exec/commands.ts';
+import { addExecCommands, OUTPUT_FLAGS } from './exec/commands.ts';
 import { addInstallCommands } from './install/commands.ts';
 import { addJobCommands, JOB_FLAGS } from './jobs/commands.ts';
 import { addLaptopCommands } from './laptop/commands.ts';
@@ -41,7 +41,6 @@ type Inspecting = 'showStatus' | 'showKernels' | 'saveOutput';
 type Changing =
   | 'migrateReplica'
   | 'putToSleep'
-  | 'shutDown'
   | 'recoverKernel'
   | 'causeFault'
   | 'addToken'
@@ -74,7 +73,7 @@ export function addLiveCommands(program: Program, { writeRun, loadPolicy }: Live
   addInstallCommands(program);
   addInspecting(program);
   addChanging(program);
-  addExecCommand(program);
+  addExecCommands(program);
   addJobCommands(program);
   addKernelspecGroup(program);
   addExtensionGroup(program);
@@ -233,14 +232,6 @@ function addChanging(program: Program): void {
     'hibernate a kernel: end its processes until its next cell, and keep its variables',
     { force: flag('also if it holds values that cannot move, which are then lost') },
     change('putToSleep'),
-    KERNEL,
-  );
-  addCommand(
-    program,
-    'shutdown <kernel>',
-    'stop a kernel and its cells; its variables are kept as those of a closed notebook',
-    { delete: flag('delete its variables for good, to free their disk space') },
-    change('shutDown'),
     KERNEL,
   );
   addCommand(

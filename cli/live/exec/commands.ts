@@ -13,7 +13,13 @@ export const OUTPUT_FLAGS: OptionTable = {
   out: word('folder for images and long output (default: ~/.local/state/nbos/outputs)'),
 };
 
-export function addExecCommand(program: Program): void {
+const NOTEBOOK = {
+  notebook: word('an .ipynb file here, server:PATH for one on the server, or the id of a kernel', {
+    demandOption: true,
+  }),
+};
+
+export function addExecCommands(program: Program): void {
   addCommand(
     program,
     'exec <notebook> [code]',
@@ -27,12 +33,16 @@ export function addExecCommand(program: Program): void {
     },
     async (given) => (await import('./actions.ts')).execCode(given),
     {
-      notebook: {
-        type: 'string',
-        describe: 'an .ipynb file here, server:PATH for one on the server, or the id of a kernel',
-        demandOption: true,
-      },
+      ...NOTEBOOK,
       code: { type: 'string', describe: 'the code of one cell (default: standard input)' },
     },
+  );
+  addCommand(
+    program,
+    'shutdown <notebook>',
+    "stop a notebook's kernel and its cells; its variables are kept as those of a closed notebook",
+    { delete: flag('delete its variables for good, to free their disk space') },
+    async (given) => (await import('./shutdown-action.ts')).shutDown(given),
+    NOTEBOOK,
   );
 }

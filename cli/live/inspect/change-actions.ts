@@ -1,7 +1,6 @@
 import { spawn } from 'node:child_process';
 import { readFileSync, readlinkSync } from 'node:fs';
 import { NbosError } from '../../../core/errors.ts';
-import { counted } from '../../../core/text.ts';
 import type {
   FaultRequest,
   KernelStatus,
@@ -45,19 +44,6 @@ export async function putToSleep(given: Arguments): Promise<void> {
   const caveat = force ? ', except any that could not be saved' : '';
   const text = `${kernel.id}: hibernated; its next cell brings its variables back${caveat}`;
   printResult(given, text, { kernel: kernel.id });
-}
-
-/** `nbos shutdown`: stops a kernel, with its detached cells. The notebook's file stays. */
-export async function shutDown(given: Arguments): Promise<void> {
-  const { client, kernel } = await connectToKernel(given);
-  const deletes = isSet(given, 'delete');
-  await client.shutDown(kernel.id, deletes);
-  const variables = deletes
-    ? 'its variables are deleted'
-    : kernel.keptDays === undefined
-      ? 'it has no variables that are kept'
-      : `its variables are kept for ${counted(kernel.keptDays, 'day')}`;
-  printResult(given, `${kernel.id}: shut down; ${variables}`, { kernel: kernel.id });
 }
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;

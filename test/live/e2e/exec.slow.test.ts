@@ -204,6 +204,7 @@ testWithPart(test, missingKernel, 'on a laptop, after nbos login, also with a fo
   assert.is(await works(['exec', 'server:ann/try.ipynb', 'model'], { cwd }), '[]\n');
   await works(['shutdown', 'server:ann/try.ipynb', '--delete'], { cwd });
   assert.not.match(await works(['closed'], { cwd }), 'ann/try.ipynb');
+  assert.is(await works(['exec', 'try.ipynb', 'model'], { cwd }), '[]\n', 'a namesake stays');
   const deleted = await nbos(['exec', 'server:ann/try.ipynb', 'model'], { cwd });
   assert.match(deleted.stderr, 'NameError');
   const logged = await works(['logs', 'server:ann/try.ipynb'], { cwd });

@@ -39,7 +39,8 @@ AFTER_SLEEP = 'It is still saved: remove the cause and run `nbos sleep` to load 
 MESSAGE_CHARS = 500
 NO_ROOM = (
     'the GPU has no room for %s. The values are still saved, and each cell with a GPU tries to '
-    'load them again. `nbos status` shows who holds the memory. If you do, delete other variables.'
+    'load them again. `nbos status` shows who holds the memory. If it is this notebook, delete '
+    'other variables.'
 )
 
 

@@ -1,0 +1,26 @@
+import { NbosError } from '../../../core/errors.ts';
+import { counted } from '../../../core/text.ts';
+import { type Arguments, demandedText, isSet, printResult } from '../../arguments.ts';
+import { connect } from '../inspect/inspect-actions.ts';
+import { kernelOf } from './notebook-kernel.ts';
+
+/**
+ * `nbos shutdown`: stops the caller's kernel of a notebook, with its detached cells. It finds the
+ * kernel as `nbos exec` does, so that it never deletes the variables of a namesake.
+ */
+export async function shutDown(given: Arguments): Promise<void> {
+  const client = connect();
+  const name = demandedText(given, 'notebook');
+  const wish = { mayCreate: false, onNote: (): void => undefined };
+  const kernel = await kernelOf(client, name, wish).catch((error: unknown) => {
+    if (!(error instanceof NbosError) || error.code !== 'file-not-found') throw error;
+    const hint = "Give the notebook's path, server:PATH, or an id that nbos kernels lists.";
+    throw new NbosError(error.code, error.message, hint);
+  });
+  const keptDays = (await client.status()).kernels.find(({ id }) => id === kernel)?.keptDays;
+  const deletes = isSet(given, 'delete');
+  await client.shutDown(kernel, deletes);
+  const kept = keptDays ? `are kept for ${counted(keptDays, 'day')}` : 'are not kept';
+  const text = `${name}: shut down; its variables ${deletes ? 'are deleted' : kept}`;
+  printResult(given, text, { kernel });
+}
