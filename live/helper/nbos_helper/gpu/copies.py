@@ -55,6 +55,8 @@ class Copies:
         # bytes of host memory that the copies may take at most, and have taken
         self.room: int | None = None
         self.held = 0
+        # bytes of all copies, in memory and in files
+        self.copied = 0
 
     def left_alone(self, registry: Any, names: dict) -> set[str]:
         """Ids of units that this capture must not look at, unless a name of theirs was rebound."""
@@ -99,10 +101,14 @@ class Copies:
         """
         if self.room is None:
             self.room = host_room() // 2
+        self.copied += nbytes
         if nbytes >= mmap.PAGESIZE and self.held + nbytes > min(HELPER.copy_bytes, self.room):
+            fits = self.held + nbytes <= self.room
+            # The file should not take the space into which the copies are then saved.
+            spare_bytes = self.copied if fits else 0
             with contextlib.suppress(OSError):
-                return torch.frombuffer(temporary_map(nbytes), dtype=torch.uint8)
-            if self.held + nbytes > self.room:
+                return torch.frombuffer(temporary_map(nbytes, spare_bytes), dtype=torch.uint8)
+            if not fits:
                 raise OSError('neither memory nor disk has room for a copy')
         self.held += nbytes
         BUDGET.hold_copies(nbytes)
@@ -117,10 +123,10 @@ class Copies:
         return not self.is_put_off
 
 
-def temporary_map(nbytes: int) -> mmap.mmap:
-    """Raises OSError if the disk has no room."""
+def temporary_map(nbytes: int, spare_bytes: int) -> mmap.mmap:
+    """Raises OSError unless the disk has room for the map and for `spare_bytes` more."""
     disk = Disk()
-    if disk.free < disk.free_needed_for(nbytes):
+    if disk.free < disk.free_needed_for(nbytes + spare_bytes):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     with tempfile.TemporaryFile(dir=os.path.join(HELPER.directory, 'spool')) as file:
         # A full disk must raise here: a write to the map would end the process.
