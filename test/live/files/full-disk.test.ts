@@ -57,6 +57,35 @@ for size, free, mb in json.loads(sys.argv[2]):
   assert.is(printed, 'True False\n'.repeat(SAVES.length));
 });
 
+/** Free memory and free disk in MB, and where a GPU copy of 10 MB above `gpuCopyMb` then goes. */
+const COPIES = [
+  [100, 100, 'file'],
+  [100, 25, 'memory'],
+  [15, 25, 'file'],
+  [15, 15, 'neither memory nor disk has room for a copy'],
+] as const;
+
+testWithPart(test, missingPython, 'a GPU copy leaves room for its save if it can', async () => {
+  const program = `import json, os, sys, types
+sys.path.insert(0, sys.argv[1])
+import IPython.core.interactiveshell as shells
+shells.InteractiveShell.instance().kernel = None
+from nbos_helper.gpu import copies
+copies.HELPER.copy_bytes, copies.HELPER.directory, copies.Disk.is_insisting = 0, sys.argv[3], True
+os.mkdir(os.path.join(sys.argv[3], 'spool'))
+torch = types.SimpleNamespace(
+    uint8=None, empty=lambda *_, **__: 'memory', frombuffer=lambda *_, **__: 'file')
+for memory, free, _ in json.loads(sys.argv[2]):
+    copies.host_room = lambda: memory << 20
+    os.statvfs = lambda path: types.SimpleNamespace(f_blocks=900, f_bavail=free, f_frsize=1 << 20)
+    try: print(copies.Copies().buffer(torch, 10 << 20))
+    except OSError as error: print(error)`;
+  const helper = join(PROJECT_ROOT, 'live/helper');
+  const argv = ['-Bc', program, helper, JSON.stringify(COPIES), scratchFolder()];
+  const printed = await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv);
+  assert.is(printed, COPIES.map(([, , place]) => `${place}\n`).join(''));
+});
+
 test('the overflow file returns whole batches, and none from before it was cleared', async () => {
   const folder = scratchFolder();
   const file = join(folder, 'overflow');
