@@ -80,8 +80,8 @@ for memory, free, _ in json.loads(sys.argv[2]):
     os.statvfs = lambda path: types.SimpleNamespace(f_blocks=900, f_bavail=free, f_frsize=1 << 20)
     try: print(copies.Copies().buffer(torch, 10 << 20))
     except OSError as error: print(error)`;
-  const helper = join(PROJECT_ROOT, 'live/helper');
-  const argv = ['-Bc', program, helper, JSON.stringify(COPIES), scratchFolder()];
+  const sources = join(PROJECT_ROOT, 'live/helper');
+  const argv = ['-Bc', program, sources, JSON.stringify(COPIES), scratchFolder()];
   const printed = await runPython(process.env['NBOS_PYTHON'] ?? 'python3', argv);
   assert.is(printed, COPIES.map(([, , place]) => `${place}\n`).join(''));
 });
