@@ -99,7 +99,7 @@ export class Proposals {
   async #run(kernel: LiveKernel, queue: Queue): Promise<void> {
     let size = MAX_BATCH;
     while (queue.pending.length > 0) {
-      const batch = queue.pending.slice(0, size);
+      const batch = untilSecondStart(queue.pending.slice(0, size));
       const refusal = await this.#send(kernel, queue, batch);
       if (refusal !== undefined && batch.length > 1) {
         // One entry is invalid: send them one by one to find it.
@@ -168,7 +168,7 @@ export class Proposals {
     isRefused: boolean,
   ): string | undefined {
     if (kernel.moving) return undefined;
-    const start = entries.findLast((entry) => entry.type === 'start');
+    const start = entries.find((entry) => entry.type === 'start');
     const wanted = start === undefined ? kernel.executor : start.executor;
     const { isUp, isHeard, isApart } = this.#options;
     if (start !== undefined) {
@@ -185,4 +185,10 @@ export class Proposals {
     members.sort((a, b) => rank(a) - rank(b) || a.member - b.member);
     return members[attempt % members.length]!.host;
   }
+}
+
+/** A batch goes through one host, and each START must go through its own executor. */
+function untilSecondStart(pending: Pending[]): Pending[] {
+  const [, second] = pending.filter(({ entry }) => entry.type === 'start');
+  return second === undefined ? pending : pending.slice(0, pending.indexOf(second));
 }

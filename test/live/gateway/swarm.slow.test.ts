@@ -56,6 +56,7 @@ const NEW_SITE_REGRESSIONS = Object.values({
   'newcomers wait five reload times for a process that is too large to park': [796_927_601],
   "the next cell's START overtakes the ABORT of an interrupted cell": [149_575_990],
   'a host is cut off before it reports that it has declined a cell': [934_716_059],
+  "a START commits for a dead host, in one batch with its cell's next START": [236_370_611],
 }).flat();
 const GROWTH_REGRESSIONS = Object.values({
   'a kernel keeps both copies of a move that its gateway did not finish': 432_859_333,
