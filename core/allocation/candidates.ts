@@ -1,4 +1,4 @@
-import { withMarginMb } from '../gpus/booking.ts';
+import { UNUSABLE_MB, withMarginMb } from '../gpus/booking.ts';
 import { blocksDrain } from '../gpus/own-gpu.ts';
 import { isOffGpu, newProcess } from '../gpus/processes.ts';
 import { LONG_CELL_MS } from '../policies/shared.ts';
@@ -82,8 +82,10 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
   // GPUs of one model differ a little in what the driver and a display keep of them.
   if (rules.wantsLargest(state, use, cell))
     return candidates.filter((each) => withMarginMb(usableMb(each)) >= largestMb);
-  const minMb = Math.min(rules.sizeMb(use), largestMb);
-  return candidates.filter((each) => usableMb(each) >= minMb);
+  // A process that has yet to load its state cannot get all the memory that the GPU shows.
+  const neededMb = ({ proc, isMove }: Candidate): number =>
+    rules.sizeMb(use) + (hasCuda(proc) && !isMove ? 0 : UNUSABLE_MB);
+  return candidates.filter((each) => usableMb(each) >= Math.min(neededMb(each), largestMb));
 }
 
 /** The memory that the cell gets if it starts there. */
