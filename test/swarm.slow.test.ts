@@ -2,8 +2,21 @@
 
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { counts, KINDS, run, runWithAgents, runWithFairShare } from './random-play.ts';
-import { randomGpuRun, randomOldRun, randomRun, randomSharingRun } from './random-run.ts';
+import {
+  counts,
+  KINDS,
+  run,
+  runAsNewSite,
+  runWithAgents,
+  runWithFairShare,
+} from './random-play.ts';
+import {
+  randomGpuRun,
+  randomNewSiteRun,
+  randomOldRun,
+  randomRun,
+  randomSharingRun,
+} from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
 
 /** The runs of a new site, which are 7 in each round. */
@@ -52,6 +65,9 @@ test('reads of crashed containers do not clog the link to the store for ever', (
 
 test("a neighbour's cell without GPUs does not undo a suspension at once", () =>
   runWithFairShare(randomOldRun(149_577_907)));
+
+test('a cell keeps its reserved GPUs when its parked process ends for the suspension', () =>
+  runAsNewSite(randomNewSiteRun(236_372_548)));
 
 test('a parked process moves rather than park a neighbour whose cell runs', () =>
   runWithAgents(randomGpuRun(100190)));

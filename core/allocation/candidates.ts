@@ -132,9 +132,11 @@ export function longCellsOn(state: State, host: Host, gpu: number): number {
   return cellsOn(state, host, gpu).filter(isLong).length;
 }
 
-export function isPlaceOf(plan: Plan, { host, replica, gpu, isMove }: Candidate): boolean {
+export function isPlaceOf(plan: Plan, { host, replica, gpu, proc, isMove }: Candidate): boolean {
   if (host.id !== plan.host || replica !== plan.replica) return false;
-  return plan.claim ? 1 << gpu === plan.devices : gpu === -1 && isMove === plan.isMove;
+  if (plan.claim) return 1 << gpu === plan.devices;
+  // A process that was to move may have ended since, as to free host memory for a suspended cell.
+  return gpu === -1 && (isMove === plan.isMove || !hasCuda(proc));
 }
 
 /** A cell waits for a replica's process to restart, which is faster than starting another one. */
