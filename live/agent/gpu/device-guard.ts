@@ -1,5 +1,5 @@
 import { totalmem } from 'node:os';
-import { CONTEXT_ROOM_MB } from '../../../core/gpus/booking.ts';
+import { CONTEXT_ROOM_MB, UNUSABLE_MB } from '../../../core/gpus/booking.ts';
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
 import type { HostMemory } from '../../wire/messages.ts';
@@ -324,9 +324,13 @@ export class DeviceGuard {
     const { keptMb = 0, usedMb = 0, heldMb, cards = ids } = this.gpus.processes.get(kernel) ?? {};
     const gpuMb = this.#access?.memoryMb[cards[0]!] || Infinity;
     const assumedMb = Math.min(keptMb, Math.max(usedMb, MAX_ASSUMED_SHARE * gpuMb * cards.length));
+    // A neighbour's cell may have grown into the margin that the handover left. Without such a cell
+    // no margin is asked for, or a process that had filled its GPU could never return.
+    const mayGrow = (other: string): boolean => other !== kernel && !this.gpus.awaitedMb(other);
+    const isBesideCell = ids.some((id) => this.gpus.leasing(id).some(mayGrow));
     return this.#freed.hasRoom(
       cards.length > ids.length ? cards : ids,
-      (heldMb ?? assumedMb) / cards.length,
+      (heldMb ?? assumedMb) / cards.length + (isBesideCell ? UNUSABLE_MB : 0),
     );
   }
 }
