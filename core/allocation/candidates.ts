@@ -82,7 +82,8 @@ export function candidatesOf(state: State, session: Session, cell?: Execution): 
   // GPUs of one model differ a little in what the driver and a display keep of them.
   if (rules.wantsLargest(state, use, cell))
     return candidates.filter((each) => withMarginMb(usableMb(each)) >= largestMb);
-  // A process that has yet to load its state cannot get all the memory that the GPU shows.
+  // The driver never allocates the last of a GPU's free memory, so loading a notebook's variables
+  // onto a GPU needs a margin. A process that already uses the GPU has shown that it fits.
   const neededMb = ({ proc, isMove }: Candidate): number =>
     rules.sizeMb(use) + (hasCuda(proc) && !isMove ? 0 : UNUSABLE_MB);
   return candidates.filter((each) => usableMb(each) >= Math.min(neededMb(each), largestMb));
@@ -135,7 +136,8 @@ export function longCellsOn(state: State, host: Host, gpu: number): number {
 export function isPlaceOf(plan: Plan, { host, replica, gpu, proc, isMove }: Candidate): boolean {
   if (host.id !== plan.host || replica !== plan.replica) return false;
   if (plan.claim) return 1 << gpu === plan.devices;
-  // A process that was to move may have ended since, as to free host memory for a suspended cell.
+  // The plan may be to restart the notebook's process on other GPUs. If that process has ended
+  // since, for example to free host memory, no restart is needed and the plan still holds.
   return gpu === -1 && (isMove === plan.isMove || !hasCuda(proc));
 }
 

@@ -16,7 +16,7 @@ const REGRESSIONS = Object.values({
   'a second run succeeds after a neighbour took the room of a context': 969_695_904,
   'variables load later, after pinned neighbours have filled the GPU': 969_695_882,
   'variables load at the second run, in a library that cannot ask for room': 969_696_022,
-  'variables load on a GPU that holds them only on paper': 236_372_384,
+  'variables load on a GPU that shows enough memory but cannot allocate it all': 236_372_384,
   "a neighbour's cell grows into the margin of a restore": 411_376_758,
 });
 /** The second run of a cell gets a turn on a whole GPU. */

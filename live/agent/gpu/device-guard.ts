@@ -324,8 +324,9 @@ export class DeviceGuard {
     const { keptMb = 0, usedMb = 0, heldMb, cards = ids } = this.gpus.processes.get(kernel) ?? {};
     const gpuMb = this.#access?.memoryMb[cards[0]!] || Infinity;
     const assumedMb = Math.min(keptMb, Math.max(usedMb, MAX_ASSUMED_SHARE * gpuMb * cards.length));
-    // A neighbour's cell may have grown into the margin that the handover left. Without such a cell
-    // no margin is asked for, or a process that had filled its GPU could never return.
+    // The driver never allocates the last of a GPU's free memory, so a restore is planned with a
+    // margin. Check the margin again if another kernel's running cell may have used it up since.
+    // Otherwise require none, because a process that had filled its GPU could never be restored.
     const mayGrow = (other: string): boolean => other !== kernel && !this.gpus.awaitedMb(other);
     const isBesideCell = ids.some((id) => this.gpus.leasing(id).some(mayGrow));
     return this.#freed.hasRoom(

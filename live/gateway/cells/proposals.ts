@@ -187,7 +187,10 @@ export class Proposals {
   }
 }
 
-/** A batch goes through one host, and each START must go through its own executor. */
+/**
+ * The entries before the second START. A batch is sent to one host, and each START must be sent to
+ * the host that will run its cell, so that the Raft log never starts a cell on a dead host.
+ */
 function untilSecondStart(pending: Pending[]): Pending[] {
   const [, second] = pending.filter(({ entry }) => entry.type === 'start');
   return second === undefined ? pending : pending.slice(0, pending.indexOf(second));

@@ -104,7 +104,8 @@ class Copies:
         self.copied += nbytes
         if nbytes >= mmap.PAGESIZE and self.held + nbytes > min(HELPER.copy_bytes, self.room):
             fits = self.held + nbytes <= self.room
-            # The file should not take the space into which the copies are then saved.
+            # Saving the copies needs disk space too. If this copy fits in memory, use a temporary
+            # file only when the disk has room for both.
             spare_bytes = self.copied if fits else 0
             with contextlib.suppress(OSError):
                 return torch.frombuffer(temporary_map(nbytes, spare_bytes), dtype=torch.uint8)
