@@ -18,6 +18,7 @@ const REGRESSIONS = Object.values({
   'variables load at the second run, in a library that cannot ask for room': 969_696_022,
   'variables load on a GPU that shows enough memory but cannot allocate it all': 236_372_384,
   "a neighbour's cell grows into the margin of a restore": 411_376_758,
+  'variables load at the second run, after a neighbour grew between two readings': 500_001_210,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;

@@ -191,6 +191,8 @@ export class Kernel {
   #room: Room | undefined;
   /** There was room for a CUDA context when the process asked for it. */
   #hadContextRoom = false;
+  /** By kernel: the memory that the agent had booked when it granted this kernel's latest lease. */
+  #bookedMb = new Map<string, number>();
   /** The latest refusal is one of the limits that the manual names. */
   #isKnownLimit = false;
   /** The model that the next process loads. */
@@ -345,6 +347,8 @@ export class Kernel {
       if (typeof taken !== 'string') {
         this.phase = 'starting';
         this.#gpu = taken[0]!;
+        const { processes } = this.#site.guard.gpus.view(taken);
+        this.#bookedMb = new Map(processes.map((each) => [each.kernel, occupiedMb(each)]));
         return this.#enter();
       }
       if (taken === 'restart-process') this.#end('move');
@@ -449,6 +453,14 @@ export class Kernel {
     this.devices.unbind();
   }
 
+  /** The memory that running neighbours hold beyond what was booked for them at the lease. */
+  #unforeseenMb(): number {
+    const running = this.#site.kernels.filter((each) => each !== this && each.phase === 'running');
+    const grownMb = ({ session, process }: Kernel): number =>
+      Math.max(0, process.mbOn(this.#gpu) - (this.#bookedMb.get(`${session}`) ?? 0));
+    return running.reduce((sum, each) => sum + grownMb(each), 0);
+  }
+
   /**
    * Fails if the allocation would have fitted without the idle neighbours that could give way, or,
    * where parking works, alone on the GPU.
@@ -458,7 +470,8 @@ export class Kernel {
     const { gpus, processes } = guard.gpus.view([this.#gpu]);
     // A context is created only once, so a neighbour can take its room after the agent's answer.
     const isOvertaken = this.#hadContextRoom && this.#room === 'made';
-    const isNearMiss = !this.asksForRoom && mb <= machine.shownFreeOn(this.#gpu);
+    const isNearMiss =
+      !this.asksForRoom && mb <= machine.shownFreeOn(this.#gpu) + this.#unforeseenMb();
     const isBlocked = this.#room === 'refused' && kernels.some((each) => !each.canLeave);
     this.#isKnownLimit = isOvertaken || isNearMiss || isBlocked;
     if (isOvertaken) return;
