@@ -66,6 +66,9 @@ test('reads of crashed containers do not clog the link to the store for ever', (
 test("a neighbour's cell without GPUs does not undo a suspension at once", () =>
   runWithFairShare(randomOldRun(149_577_907)));
 
+test("a suspended cell resumes when a neighbour's cell without GPUs runs long", () =>
+  runWithFairShare(randomSharingRun(963_847_545)));
+
 test('a cell keeps its reserved GPUs when its parked process ends for the suspension', () =>
   runAsNewSite(randomNewSiteRun(236_372_548)));
 

@@ -3,7 +3,7 @@ import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import { SHORT_CELL_MS } from '../../core/gpus/booking.ts';
 import { type Execution, isUnderWay } from '../../core/state/execution.ts';
-import { processIn } from '../../core/state/gpu.ts';
+import { isOnGpu, processIn } from '../../core/state/gpu.ts';
 import { devicesOf } from '../../core/state/host.ts';
 import type { Nomination } from '../../core/state/plan.ts';
 import { isAvailable, isUsable } from '../../core/state/session.ts';
@@ -41,9 +41,11 @@ const EXCUSES: Record<string, (state: State, suspension: Suspension) => boolean>
     parked.size < nomination.victims.length,
   'a long cell without GPUs keeps its process there': ({ now, hosts, runs }, { nomination }) =>
     runs!.on(nomination.plan.host).some(({ need, container, executedAt, ranOn }) => {
-      const held = processIn(hosts[ranOn]!, container)?.held ?? 0;
+      // Not `held`: a victim that resumes in the same step leases these GPUs and clears it.
+      const proc = processIn(hosts[ranOn]!, container);
+      const isThere = proc !== undefined && isOnGpu(proc) && (proc.devices & nomination.gpus) !== 0;
       const isLong = now - executedAt >= SHORT_CELL_MS;
-      return need.gpuMillis === 0 && (held & nomination.gpus) !== 0 && isLong;
+      return need.gpuMillis === 0 && isThere && isLong;
     }),
   'a process is larger than was known': ({ hosts }, { nomination, sizesMb }) =>
     hosts[nomination.plan.host]!.processes.some(
