@@ -1,6 +1,14 @@
 // time-limit: 600 s
 
-import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -48,6 +56,22 @@ kernelTest(
     assert.is(kernel.runtime.state, 'ready');
   },
 );
+
+kernelTest('a shutdown leaves outputs open for the last status message', async (kernel) => {
+  // Delays the control thread after its reply, as a busy server does. IPython clears the globals.
+  await kernel.run(`def delay(kernel):
+    import pathlib, threading
+    shut_down, outputs = kernel.control_handlers['shutdown_request'], kernel.iopub_thread.thread
+    async def handle(*request):
+        await shut_down(*request)
+        threading.main_thread().join()
+        outputs.join(0.2)
+        pathlib.Path('is-open').write_text(f'{outputs.is_alive()}')
+    kernel.control_handlers['shutdown_request'] = handle
+delay(get_ipython().kernel)`);
+  await kernel.runtime.stop(false);
+  assert.is(readFileSync(join(kernel.folder, 'is-open'), 'utf8'), 'True');
+});
 
 kernelTest('a cell is announced once, and after the request that was ahead', async (kernel) => {
   const said = () =>

@@ -37,7 +37,7 @@ from .lifetime import end_with_agent, volunteer_for_oom_killer
 from .magics import add_magics, code_without_hints
 from ..packages import search_user_site
 from .progress import load_progress
-from .publishing import keep_all_output, leave_out_huge_output
+from .publishing import close_outputs_last, keep_all_output, leave_out_huge_output
 from .records import TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured
 from ..process.libraries import Changes
 from ..process.set_up import Unrepeated, look_before, note_set_up
@@ -403,6 +403,7 @@ def install():
         kernel.debugger.kernel_modules.append('**/nbos_helper/**')
     defer_interrupts(kernel)
     keep_all_output(kernel)
+    close_outputs_last(kernel)
     leave_out_huge_output(kernel)
     take_shortcuts(kernel)
     remove_cell_recorder()

@@ -1,11 +1,14 @@
-"""Limits on the outputs that the kernel publishes."""
+"""Adjusts how the kernel publishes its outputs."""
 
+import atexit
 import json
+from typing import Any
 
 from ..kernel import HELPER
 
 # Signature, header, parent, metadata, content and buffers follow this frame.
 DELIMITER = b'<IDS|MSG>'
+LAST_STATUS_SECONDS = 2
 
 
 def keep_all_output(kernel):
@@ -19,6 +22,24 @@ def keep_all_output(kernel):
 
     # In the thread that owns the socket. Connections that exist already heed it too.
     thread.schedule(lambda: thread.socket.setsockopt(zmq.SNDHWM, 0))
+
+
+def close_outputs_last(kernel: Any) -> None:
+    """Makes the exit wait for the control thread, which publishes `idle` after a shutdown request.
+
+    ipykernel closes its outputs first. It logs the failed `idle` with a traceback, which lands in
+    the user's log file if the root logger has one.
+    """
+    thread = getattr(kernel, 'control_thread', None)
+    if thread is None:
+        return
+
+    # Exit handlers run in reverse order, so this one runs before ipykernel's.
+    @atexit.register
+    def end_control_thread() -> None:
+        if thread.is_alive():
+            thread.stop()
+            thread.join(LAST_STATUS_SECONDS)
 
 
 def leave_out_huge_output(kernel):
