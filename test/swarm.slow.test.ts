@@ -11,6 +11,7 @@ import {
   runWithFairShare,
 } from './random-play.ts';
 import {
+  randomFairShareRun,
   randomGpuRun,
   randomNewSiteRun,
   randomOldRun,
@@ -68,6 +69,9 @@ test("a neighbour's cell without GPUs does not undo a suspension at once", () =>
 
 test("a suspended cell resumes when a neighbour's cell without GPUs runs long", () =>
   runWithFairShare(randomSharingRun(963_847_545)));
+
+test('a cell that had its share of a GPU before a suspension starts there', () =>
+  runWithFairShare(randomFairShareRun(1_046_575_906)));
 
 test('a cell keeps its reserved GPUs when its parked process ends for the suspension', () =>
   runAsNewSite(randomNewSiteRun(236_372_548)));

@@ -19,6 +19,8 @@ interface Suspension {
   /** The size of each process on the host, as the scheduler knew it then. */
   readonly sizesMb: ReadonlyMap<number, number>;
   readonly parked: Set<number>;
+  /** The cells that already had their GPUs on the host then, and only waited for a container. */
+  readonly allocated: ReadonlySet<number>;
 }
 
 /** The reasons for which a cell may not start although others were suspended for it. */
@@ -76,6 +78,9 @@ export class SuspensionsServe {
       if (!nomination.isDue || this.#open.some((each) => each.nomination === nomination)) continue;
       const { processes } = state.hosts[nomination.plan.host]!;
       const sizesMb = new Map(processes.map((each) => [each.container, each.keptMb]));
+      const allocated = state.executions.slots.filter(
+        (each) => each.state === 'container-wait' && each.host === nomination.plan.host,
+      );
       this.#open.push({
         claimant,
         id,
@@ -84,14 +89,16 @@ export class SuspensionsServe {
         at: state.now,
         sizesMb,
         parked: new Set(),
+        allocated: new Set(allocated.map((each) => each.id)),
       });
     }
   }
 
   #started(cell: Execution, now: number): void {
-    for (const { claimant, nomination, at } of this.#open)
+    for (const { claimant, nomination, at, allocated } of this.#open)
       assert.ok(
         !isUnderWay(cell) ||
+          allocated.has(cell.id) ||
           cell.ranOn !== nomination.plan.host ||
           (devicesOf(cell) & nomination.gpus) === 0,
         `at ${now}, session ${cell.session} took a GPU that a suspension at ${at} freed for session ${claimant.session}`,
