@@ -19,6 +19,7 @@ const REGRESSIONS = Object.values({
   'variables load on a GPU that shows enough memory but cannot allocate it all': 236_372_384,
   "a neighbour's cell grows into the margin of a restore": 411_376_758,
   'variables load at the second run, after a neighbour grew between two readings': 500_001_210,
+  'the caches of pinned neighbours would hold a context, but not its margin': 1_046_574_354,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;

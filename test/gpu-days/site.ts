@@ -3,7 +3,7 @@ import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { Effect, Execute } from '../../core/effects.ts';
 import type { CellSubmitted, Event } from '../../core/events.ts';
-import { occupiedMb } from '../../core/gpus/booking.ts';
+import { occupiedMb, UNUSABLE_MB } from '../../core/gpus/booking.ts';
 import { agreesWithState } from '../../core/gpus/processes.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { shared } from '../../core/policies/shared.ts';
@@ -490,6 +490,8 @@ export class Kernel {
       else if (heldMb > 0 && !guard.gpus.isLeasing(`${session}`))
         freeMb += canLeave ? heldMb : process.cacheMb;
     }
+    // The agent asks neighbours only if a context would fit with its margin.
+    if (this.process.gpu === -1) freeMb -= UNUSABLE_MB;
     assert.ok(freeMb < mb, `${this.session} was refused ${mb} MB that idle neighbours could give`);
   }
 
