@@ -61,6 +61,7 @@ const NEW_SITE_REGRESSIONS = Object.values({
 const GROWTH_REGRESSIONS = Object.values({
   'a kernel keeps both copies of a move that its gateway did not finish': 432_859_333,
   "a new gateway releases a silent machine with a kernel's only copy": [824_063_769, 728_245_201],
+  'a rejected cell waits for a log whose machine was rented again, empty': 215_997_182,
 }).flat();
 const FAILURES_SHOWN = 20;
 

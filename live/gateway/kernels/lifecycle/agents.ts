@@ -168,9 +168,18 @@ export function missing(context: Context, replica: Member): void {
   // The log may only be unreadable for now, as on a full disk.
   if (hasWantedState(kernel) && isIrreplaceable(kernel, replica))
     Object.assign(replica, { isMissing: true, givenUp: true });
-  else replica.joined = false;
+  else loseVoter(context, replica);
   loseContainer(context, replica);
   if (kernel.isPerCell) kernel.members.delete(replica.member);
+}
+
+/** With its last voter a kernel loses its log, so no rejected cell may wait for a commit there. */
+function loseVoter({ kernel, effects }: Context, replica: Member): void {
+  replica.joined = false;
+  const hasVoter = [...kernel.members.values()].some(({ joined }) => joined);
+  if (hasVoter || !kernel.hasOneLog || kernel.life.log.is !== 'on-hosts') return;
+  kernel.life.log = { is: 'lost' };
+  effects.push({ kind: 'log-gone' });
 }
 
 /** Handles a replica whose host is lost, or was silent for longer than this kernel waits. */
