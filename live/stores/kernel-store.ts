@@ -19,6 +19,12 @@ export interface SavedTable {
   readonly state: KernelLogState;
 }
 
+export interface LatestTable extends SavedTable {
+  readonly key: string;
+  /** A newer snapshot exists, but is damaged. */
+  readonly isFallback?: true;
+}
+
 /** The store's listing entry for one saved snapshot of a kernel's state (a state table). */
 export interface StoredTable {
   readonly key: string;
@@ -145,14 +151,16 @@ export class KernelStore {
    * Reads the kernel's newest intact state snapshot, ignoring those of superseded generations.
    * Undefined if there is none. Rejects with `store-corrupt` if all candidates are damaged.
    */
-  async latestTable(kernel: string): Promise<(SavedTable & { key: string }) | undefined> {
+  async latestTable(kernel: string): Promise<LatestTable | undefined> {
     const { tables, claims } = await this.objects(kernel);
     const begun = await this.claims.begun(kernel, claims);
     let last: unknown;
     for (const stored of counting(tables, begun).reverse())
       try {
         const state = await this.readTable(kernel, stored);
-        if (state !== undefined) return { key: stored.key, index: stored.index, state };
+        if (state === undefined) continue;
+        const table = { key: stored.key, index: stored.index, state };
+        return last === undefined ? table : { ...table, isFallback: true };
       } catch (error) {
         if (!(error instanceof NbosError) || error.code !== 'store-corrupt') throw error;
         last = error;

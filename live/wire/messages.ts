@@ -226,6 +226,8 @@ export interface Begun {
   index: number;
   /** name of the object store from which the kernel was restored; '' for none */
   store: string;
+  /** The store's newest snapshot is damaged, so the state comes from an older one. */
+  isFallback?: true;
 }
 
 export interface RestoreAnswer extends Begun {

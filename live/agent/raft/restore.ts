@@ -4,7 +4,7 @@ import type { Blob } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
 import { NO_PINS } from '../../log/pins.ts';
 import type { Claims } from '../../stores/claims.ts';
-import type { SavedTable } from '../../stores/kernel-store.ts';
+import type { LatestTable, SavedTable } from '../../stores/kernel-store.ts';
 import type { Beginning, Begun } from '../../wire/messages.ts';
 import type { LogStore } from '../ports.ts';
 import { BEYOND, beginAlone } from './recover.ts';
@@ -13,7 +13,7 @@ import { BEYOND, beginAlone } from './recover.ts';
 export interface TableSource {
   readonly name: string;
   readonly claims?: Pick<Claims, 'claim' | 'begin' | 'giveUp'>;
-  latestTable(kernel: string): Promise<(SavedTable & { key?: string }) | undefined>;
+  latestTable(kernel: string): Promise<(SavedTable & Partial<LatestTable>) | undefined>;
 }
 
 /** The host on which a kernel is restored. */
@@ -104,7 +104,8 @@ async function beginAs(
     generation,
   };
   await beginAlone(logs, { meta, member, host, index, term: 1, nextTerm: 1 }, state);
-  return { index: table?.index ?? -1, store: source?.name ?? '' };
+  const begun = { index: table?.index ?? -1, store: source?.name ?? '' };
+  return table?.isFallback ? { ...begun, isFallback: true } : begun;
 }
 
 /**

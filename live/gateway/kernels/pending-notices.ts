@@ -20,6 +20,7 @@ export type KernelNotice =
   | { kind: 'stayed-awake'; pin: string; host: string | undefined }
   /** The cell runs in a new process, which lacks the unsaved values that `lost` describes. */
   | { kind: 'left-behind'; lost: string; hasMoved: boolean; exit?: string | undefined }
+  | { kind: 'older-save'; store: string }
   | HostsLost;
 
 /** Identifies one process of a kernel. */
@@ -191,6 +192,8 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
       const cause = notice.exit ? ` The cause: ${notice.exit.split(LAST_WORDS)[0]}.` : '';
       return `this kernel ${what}. ${notice.lost}${cause}`;
     }
+    case 'older-save':
+      return `the newest copy of this kernel in ${notice.store} is damaged. Its variables come from an older copy; ${MAY_LACK}`;
     case 'hosts-lost': {
       const hosts = notice.isPerCell
         ? 'the host that had this kernel is'

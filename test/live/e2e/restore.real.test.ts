@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { testWithPart } from '../../skip.ts';
 import { missingKernel } from './parts.ts';
-import { untilSaved } from './stored.ts';
+import { storeOf, untilSaved } from './stored.ts';
 import { NO_POOL, System } from './system.ts';
 
 const test = suite<Record<string, never>>('restore');
@@ -143,9 +143,10 @@ live('a kernel of one replica moves with its log, and needs no store for it', ()
 );
 
 /** All agents of a system killed, their disks emptied, and started again. */
-async function loseAll(system: System): Promise<void> {
+async function loseAll(system: System, meanwhile?: () => Promise<void>): Promise<void> {
   const ids = (await system.status()).hosts.map(({ id }) => id);
   await loseHosts(system, ids);
+  await meanwhile?.();
   for (const id of ids) system.spawn(['agent', '--host', id, '--data', system.data]);
   await system.until(
     'they are back',
@@ -189,14 +190,41 @@ function tamper(system: System, word: string): void {
   }
 }
 
+/** The keys of the kernel's state snapshots, newest first. */
+async function tablesOf(system: System, kernel: string): Promise<string[]> {
+  const { tables } = await (await storeOf(system)).objects(kernel);
+  return tables.map(({ key }) => key).reverse();
+}
+
+live('the user is told when a damaged snapshot leaves only an older one', () =>
+  within([], async (system) => {
+    const { id, client } = await system.notebook();
+    for (const name of ['first', 'second']) {
+      await client.run(`${name} = 1`);
+      await untilSaved(system, id, name);
+    }
+    await loseAll(system, async () => tamper(system, (await tablesOf(system, id))[0]!));
+    const recovered = await system.nbos(['recover', id, '--from', 'store'], 60_000);
+    if (recovered.status !== 0) assert.match(recovered.stderr, /nothing is lost/, recovered.stderr);
+    const cell = client.execute('first', WAIT);
+    assert.is((await cell.done)['status'], 'ok');
+    assert.match(JSON.stringify(cell.outputs), /is damaged. Its variables come from an older copy/);
+  }),
+);
+
 live('what was changed in the store is refused, and the gateway need not know the kernel', () =>
   within([], async (system) => {
     const { id, client } = await system.notebook();
     await client.run(STATE);
     await untilSaved(system, id, 'double');
-    await loseAll(system);
+    await loseAll(system, async () => {
+      // The scheduler repeats a restore by itself, and would take an older snapshot that is intact.
+      for (const key of (await tablesOf(system, id)).slice(1))
+        rmSync(join(system.data, 'store', key));
+      tamper(system, 'tables');
+    });
     // Changing a byte again repairs it. The store is never whole in between.
-    for (const changes of [['tables'], ['blobs', 'tables']]) {
+    for (const changes of [[], ['blobs', 'tables']]) {
       for (const what of changes) tamper(system, what);
       const refused = await system.nbos(['recover', id, '--from', 'store'], 60_000);
       // A kernel that has waited for too long is given up, and begins with the next cell.
@@ -204,7 +232,7 @@ live('what was changed in the store is refused, and the gateway need not know th
       const said = isLater
         ? JSON.stringify(await client.execute('0', WAIT).done)
         : `${refused.status} ${refused.stderr}`;
-      assert.match(said, isLater ? /store-corrupt/ : /^1 store-corrupt: /);
+      assert.match(said, isLater ? /store-corrupt/ : /^1 store-corrupt: /, said);
       assert.match(said, /damaged|changed|SHA-256|sealed/);
     }
     const none = await system.nbos(['recover', randomUUID(), '--from', 'store']);

@@ -158,7 +158,9 @@ function restored(context: Context, { replica }: Restore, answer: RestoreAnswer)
 }
 
 /** What the kernel has lost by continuing from the store's copy, if anything. */
-function lossNotice(kernel: LiveKernel, { index, store }: RestoreAnswer): KernelNotice | undefined {
+function lossNotice(kernel: LiveKernel, answer: RestoreAnswer): KernelNotice | undefined {
+  const { index, store, isFallback } = answer;
+  if (isFallback) return { kind: 'older-save', store };
   const { isPerCell } = kernel;
   const { resetAt } = kernel.life;
   const { executed } = kernel.line;
