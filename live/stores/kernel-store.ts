@@ -21,7 +21,7 @@ export interface SavedTable {
 
 export interface LatestTable extends SavedTable {
   readonly key: string;
-  /** A newer snapshot exists, but is damaged. */
+  /** True if this is an older snapshot of the kernel's state, because the newest is damaged. */
   readonly isFallback?: true;
 }
 

@@ -20,6 +20,7 @@ export type KernelNotice =
   | { kind: 'stayed-awake'; pin: string; host: string | undefined }
   /** The cell runs in a new process, which lacks the unsaved values that `lost` describes. */
   | { kind: 'left-behind'; lost: string; hasMoved: boolean; exit?: string | undefined }
+  /** The kernel was restored from an older snapshot, because the store's newest one is damaged. */
   | { kind: 'older-save'; store: string }
   | HostsLost;
 

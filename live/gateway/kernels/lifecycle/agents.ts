@@ -173,7 +173,11 @@ export function missing(context: Context, replica: Member): void {
   if (kernel.isPerCell) kernel.members.delete(replica.member);
 }
 
-/** With its last voter a kernel loses its log, so no rejected cell may wait for a commit there. */
+/**
+ * Stops counting a replica as a voting member of its Raft group. If it was the kernel's only one,
+ * marks the Raft log as lost and answers the cancelled cells, which would otherwise wait for ever
+ * for that log to record their end.
+ */
 function loseVoter({ kernel, effects }: Context, replica: Member): void {
   replica.joined = false;
   const hasVoter = [...kernel.members.values()].some(({ joined }) => joined);
