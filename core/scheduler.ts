@@ -269,7 +269,7 @@ export class Core {
     if (more) return state.effects;
     settle(state);
     armPolicyTimer(state);
-    if (state.isFairShare) armTurnTimer(state);
+    if (state.takesTurns) armTurnTimer(state);
     return state.effects;
   }
 

@@ -27,11 +27,11 @@ export function settle(state: State): void {
     // Hold back the cells that would exceed their user's limit on GPUs, and release the others.
     if (state.hasQuotas) applyQuotas(state);
     // With fair sharing, order the waiting cells by their users' recent GPU usage.
-    if (state.isFairShare) rankCells(state);
+    if (state.takesTurns) rankCells(state);
     // Cells get GPUs: on a replica's host, by moving a replica, or they wait in the queue.
     startCells(state);
     // Suspend running cells for waiting cells that outrank them.
-    if (state.isFairShare) preemptCells(state);
+    if (state.takesTurns) preemptCells(state);
     // Charge the users of shared GPUs, and move idle notebooks away from long cells.
     if (state.sharesGpus) reviewSharedGpus(state);
     // Prewarmed containers that were taken are replaced.

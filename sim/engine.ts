@@ -98,7 +98,7 @@ export class Engine {
       this.heap.push(fault.atMs, PRIORITY.fault, KIND.fault, index, 0);
     });
     this.dispatch({ kind: 'cluster-started', at: 0 });
-    for (const event of sharesOf(trace, config)) this.dispatch(event);
+    for (const event of sharesOf(trace, this.core.state)) this.dispatch(event);
     this.workload = new Workload(trace, config, this.heap, latencies);
   }
 

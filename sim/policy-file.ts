@@ -179,6 +179,7 @@ const POLICY = z.strictObject({
   onCell: pure.optional(),
   whileIdle: yesNo.optional(),
   order: pure.optional(),
+  takesTurns: yesNo.optional(),
   everyMs: z.number('expected ms').int('expected whole ms').min(1, 'expected ms from 1').optional(),
   onTimer: pure.optional(),
   state: pure.optional(),

@@ -5,7 +5,10 @@ import type { Policy } from '../core/policies/policy.ts';
 import type { Trace } from '../traces/native/trace.ts';
 import { allowsSharing, needsWholeGpus } from './chance/gpu-habits.ts';
 
-/** Warns of each hook of a user's policy that is never called under the options `given`. */
+const NO_TURNS =
+  'strictOrder switches turns off: no cell is suspended for another, and an allocation fails instead of waiting for memory that running cells hold.';
+
+/** Warns of each part of a policy that has no effect under the options `given`. */
 export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Trace): string[] {
   const config = resolveConfig(policy.defaults, given);
   const sharesGpus = allowsSharing(policy, config);
@@ -30,9 +33,10 @@ export function policyWarnings(policy: Policy, given: PartialConfig, trace?: Tra
   const isOwn = (name: keyof Policy): boolean =>
     policy[name] !== undefined &&
     Object.values(POLICIES).every((each) => each[name] !== policy[name]);
-  return Object.entries(reasons)
+  const unused = Object.entries(reasons)
     .filter(([name, reason]) => reason && isOwn(name as keyof Policy))
     .map(([name, reason]) => `${name}() of policy ${policy.name} is never called${reason}.`);
+  return policy.takesTurns && config.strictOrder ? [...unused, NO_TURNS] : unused;
 }
 
 /** Warns that plain sharing is favoured on a log of jobs whose GPU memory is only assumed. */

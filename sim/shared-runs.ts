@@ -114,7 +114,7 @@ export class SharedRuns {
     const { gpus, state } = this.#parts;
     if (this.#asksForRoom) {
       const { steps, isShort } = gpus.planRoom(run, run.needMb);
-      const mayQueue = isShort && state.isFairShare && gpus.isWorthQueuing(run);
+      const mayQueue = isShort && state.takesTurns && gpus.isWorthQueuing(run);
       // A cell that lacks more than idle neighbours have takes theirs first, block by block.
       if (steps.length > 0 && (!isShort || mayQueue)) return this.#giveWay(run, steps, now);
       const isShortCell = ({ startAt }: Run): boolean => now - startAt < SHORT_CELL_MS;

@@ -1,15 +1,15 @@
-import type { Config } from '../core/config/options.ts';
 import { suggestion } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
 import type { UserShared } from '../core/events.ts';
+import type { State } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
 
 /**
  * The weights and priorities that the options give to the trace's users.
  * @throws NbosError config-bad-value
  */
-export function sharesOf({ users }: Trace, config: Config): UserShared[] {
-  if (config.queueOrder !== 'fair') return [];
+export function sharesOf({ users }: Trace, { config, takesTurns }: State): UserShared[] {
+  if (!takesTurns) return [];
   const weights = new Map(Object.entries(config.userWeights));
   const priorities = new Map(Object.entries(config.userPriorities));
   return [...new Set([...weights.keys(), ...priorities.keys()])].map((name) => {

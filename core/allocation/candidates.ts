@@ -133,6 +133,11 @@ export function longCellsOn(state: State, host: Host, gpu: number): number {
   return cellsOn(state, host, gpu).filter(isLong).length;
 }
 
+/** The number of suspended cells that can only resume on this GPU. */
+export function suspendedOn(state: State, host: Host, gpu: number): number {
+  return cellsOn(state, host, gpu).filter((each) => each.state === 'suspended').length;
+}
+
 export function isPlaceOf(plan: Plan, { host, replica, gpu, proc, isMove }: Candidate): boolean {
   if (host.id !== plan.host || replica !== plan.replica) return false;
   if (plan.claim) return 1 << gpu === plan.devices;

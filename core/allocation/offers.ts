@@ -6,13 +6,23 @@ import { hasCuda, type MemoryClaim, processIn, type TrackedProcess } from '../st
 import type { Host } from '../state/host.ts';
 import type { Plan } from '../state/plan.ts';
 import type { State } from '../state/state.ts';
-import { type Candidate, cellsOn, claimOf, expectedMs, isOpenTo } from './candidates.ts';
+import {
+  type Candidate,
+  cellsOn,
+  claimOf,
+  expectedMs,
+  isOpenTo,
+  suspendedOn,
+} from './candidates.ts';
 import { type Handover, planHandover, type Step } from './handover.ts';
 import { gpuHostOf } from './host-view.ts';
 import { sweepReadyAt } from './sweeps.ts';
 import { evictionAt, overflowAt, waitingSince } from './thrashing.ts';
 
 /** Finds the GPUs on which a cell can start beside others, and when. */
+
+/** After this wait a cell also moves to a fuller GPU, since its own may never give it a turn. */
+const MAX_HOME_WAIT_MS = 300_000;
 
 /** A GPU that has room for a cell. */
 export interface Offer {
@@ -105,6 +115,25 @@ export function isNewcomer({ host, gpu }: Candidate, claim: MemoryClaim | undefi
   return claim !== undefined && claim.needMb <= contextMbOf(host.gpus[gpu]!);
 }
 
+/**
+ * Whether a move would take the notebook to a GPU on which cells already take turns, and which has
+ * no fewer cells than its own. A suspended cell cannot leave, so the room there is soon taken back.
+ */
+export function isFullerThanHome(
+  state: State,
+  cell: Execution,
+  { host, gpu, isMove }: Candidate,
+  homes: readonly Candidate[],
+): boolean {
+  if (!isMove || suspendedOn(state, host, gpu) === 0) return false;
+  if (state.now - waitingSince(state, cell) >= MAX_HOME_WAIT_MS) return false;
+  const there = cellsOn(state, host, gpu).length;
+  return homes.some((home) => {
+    const here = cellsOn(state, home.host, home.gpu).length;
+    return hasCuda(home.proc) && here > 0 && here <= there;
+  });
+}
+
 /** The candidates without those to which the cell would not move yet, or is not admitted yet. */
 export function reachable(
   state: State,
@@ -115,7 +144,9 @@ export function reachable(
   const mayMove = homes.length === candidates.length || leaveAt(state, cell, homes) <= state.now;
   const isAdmitted = (each: Candidate): boolean =>
     (overflowAt(state, cell, each) ?? 0) <= state.now;
-  return (mayMove ? candidates : homes).filter(isAdmitted);
+  return (mayMove ? candidates : homes).filter(
+    (each) => isAdmitted(each) && !isFullerThanHome(state, cell, each, homes),
+  );
 }
 
 /** Whether running cells alone leave too little, so that planning a handover would be wasted. */

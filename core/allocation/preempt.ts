@@ -11,7 +11,7 @@ import { reservedAgainst } from '../state/nominations.ts';
 import type { Plan } from '../state/plan.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
-import type { Candidate } from './candidates.ts';
+import { type Candidate, suspendedOn } from './candidates.ts';
 import { reachable } from './offers.ts';
 import { planAt } from './plan.ts';
 import { awaitsLastExecutor, boundGpus } from './whole-gpus.ts';
@@ -184,7 +184,7 @@ function bySacrifice(state: State, a: Execution, b: Execution): number {
 /**
  * The cost of a preemption, as a list that is compared lexicographically. Lower is better. Now
  * beats later, and no harm beats any. The harm counts for more where the cell must first load its
- * state or migrate, or where others await the GPU, since the victims then stay out for longer.
+ * state or migrate, and for each cell that awaits the GPU, since the victims then stay out for longer.
  */
 function costOf(
   state: State,
@@ -196,10 +196,11 @@ function costOf(
   const harm = harmed.reduce((sum, each) => sum + harmOf(state, each), 0);
   const effort = effortAt(state, cell, place);
   const isAwaited = (awaitedGpus(state, place.host) & gpuBits(place)) !== 0;
+  const inLine = place.gpu === -1 ? Number(isAwaited) : suspendedOn(state, place.host, place.gpu);
   return [
     Number(!isDue),
     Number(harmed.length > 0),
-    harm * (1 + effort / 2) * (isAwaited ? 2 : 1),
+    harm * (1 + effort / 2) * (1 + inLine),
     effort,
     harmed.reduce((sum, { need }) => sum + need.gpuMillis, 0),
     Number(isAwaited),

@@ -12,7 +12,15 @@ import {
   longCellsOn,
   mayMigrate,
 } from './candidates.ts';
-import { busyMs, leaveAt, leavingMs, type Offer, offerAt, reachable } from './offers.ts';
+import {
+  busyMs,
+  isFullerThanHome,
+  leaveAt,
+  leavingMs,
+  type Offer,
+  offerAt,
+  reachable,
+} from './offers.ts';
 import { plainOffer } from './plain.ts';
 import { policyChoice } from './policy-choice.ts';
 
@@ -66,7 +74,10 @@ function offersFor(state: State, cell: Execution, candidates: readonly Candidate
   const wouldStay = hasBuiltInChoice(state) && gpuUseOf(session).usualRunMs < LONG_CELL_MS;
   if (canStay && (session.stays !== undefined || wouldStay)) return atHome;
   const moveAt = canStay ? state.now : leaveAt(state, cell, homes);
-  const others = candidates.filter(({ isMove }) => isMove);
+  const others = candidates.filter(
+    (each) => each.isMove && !isFullerThanHome(state, cell, each, homes),
+  );
+  if (others.length === 0) return atHome;
   const moves =
     moveAt > state.now ? [{ candidate: others[0]!, readyAt: moveAt }] : offersAt(others);
   return [...atHome, ...moves];

@@ -186,7 +186,7 @@ export function chooseGpus(state: State, host: Host, container: number, cell: Ex
     return proc.isBusy ? undefined : wayOut(proc, displaced(state, host, proc) !== undefined);
   });
   const free = devicesIn(freeDevices & allowed);
-  const awaited = state.isFairShare ? awaitedGpus(state, host) : 0;
+  const awaited = state.takesTurns ? awaitedGpus(state, host) : 0;
   const isAwaited = (gpu: number): number => (awaited >>> gpu) & 1;
   const isSmall = (gpu: number): number => Number(isSmallGpu(host, gpu));
   free.sort(

@@ -161,7 +161,7 @@ export function adoptExecution(state: State, event: ExecutionAdopted): void {
   session!.active = execution.slot;
   state.changedSessions?.add(session!);
   state.contenders?.add(session!, execution);
-  if (state.isFairShare || isSuspended)
+  if (state.takesTurns || isSuspended)
     execution.turn = newTurn(event.background === true, event.isJob);
   if (isSuspended) {
     adoptSuspended(state, execution, event, container);

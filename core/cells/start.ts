@@ -46,13 +46,13 @@ export function startCells(state: State): void {
       markSharedGpus(state, hosts[at]!);
       rebookCells(state, state.hosts[hosts[at]!]!);
     }
-    if (!state.isFairShare) dropUselessReservation(state, state.hosts[hosts[at]!]!);
+    if (!state.takesTurns) dropUselessReservation(state, state.hosts[hosts[at]!]!);
   }
   if (state.crowds.size > 0) state.crowds.clear();
   if (state.nominees.length > 0) startNominees(state);
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // Update reservations first, because a reservation that ends frees its host for the queue.
-  if (hasRoom && !state.isFairShare) reserveForOldest(state, hosts);
+  if (hasRoom && !state.takesTurns) reserveForOldest(state, hosts);
   const only = hosts.length === 1 && !marks.moves ? state.hosts[hosts[0]!]! : null;
   const freed = marks.freedGpus;
   while (hosts.length > 0) hosts.pop();

@@ -35,7 +35,7 @@ export function submit(state: State, event: CellSubmitted): void {
   const isWhole = event.wholeGpus || execution.moves || (event.isJob && !state.memory.sharesJobs);
   if (state.sharesGpus && !isWhole)
     execution.sharing = { repeat: event.repeat, sweep: event.sweep };
-  if (state.isFairShare) execution.turn = newTurn(event.background === true, event.isJob);
+  if (state.takesTurns) execution.turn = newTurn(event.background === true, event.isJob);
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;
   execution.stepSince = event.at;

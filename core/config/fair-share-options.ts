@@ -1,8 +1,8 @@
 import { inGroup } from './option.ts';
 
 /**
- * Options for fair sharing of a full cluster. They need `queueOrder=fair`, which policy `fair`
- * sets.
+ * Options for fair sharing of a full cluster. They apply while users take turns: under the policies
+ * `fair` and `shared`, or with `queueOrder=fair`.
  */
 export const FAIR_SHARE_OPTIONS = inGroup('turns', {
   timeSliceMs: {

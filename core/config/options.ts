@@ -286,7 +286,7 @@ export const OPTIONS = {
       choices: ['fifo', 'sjf', 'policy', 'fair'],
       source: 'code',
       meaning:
-        "order of waiting executions; policy: the policy's own `order`; fair: users take turns",
+        "order of waiting executions; policy: the policy's own `order`; fair: by recent use, and users take turns under any policy",
     },
     strictOrder: {
       default: false,

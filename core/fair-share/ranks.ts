@@ -31,7 +31,7 @@ export function setShare(state: State, event: UserShared): void {
   const { user, weight, priority, latelyGpuMillis } = event;
   if (!(weight > 0 && Number.isFinite(weight) && Number.isFinite(priority)))
     throw new NbosError('event-invalid', `user ${user} has weight ${weight}, priority ${priority}`);
-  if (!state.isFairShare) return;
+  if (!state.takesTurns) return;
   state.contenders!.changeWeight(user, weight);
   const share = Object.assign(shareToChange(state, user), { weight, priority });
   share.lately = latelyGpuMillis ?? share.lately;

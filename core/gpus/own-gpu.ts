@@ -157,7 +157,7 @@ export function ownGpuWaitMs(state: State, session: Session, execution: Executio
   const usualMs = isTakenForLong(state, host, proc, since - maxMs) ? freeMs : maxMs;
   // Wait to preempt the cell on this process's GPUs only if no host has room. A suspended cell
   // cannot move to idle GPUs, whereas this cell can.
-  const claimsOwn = state.isFairShare && !state.index.mayFit(execution.need);
+  const claimsOwn = state.takesTurns && !state.index.mayFit(execution.need);
   return claimsOwn ? Math.max(usualMs, longSaveMs(state, execution, proc)) : usualMs;
 }
 

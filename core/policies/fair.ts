@@ -10,6 +10,7 @@ export const fair = {
   ...notebookos,
   name: 'fair',
   summary: 'as notebookos, but users take turns by weight, and long cells are suspended for others',
+  takesTurns: true,
   defaults: {
     ...notebookos.defaults,
     queueOrder: 'fair',

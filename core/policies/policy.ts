@@ -168,6 +168,11 @@ export interface PolicyParts {
    * is 'policy'. Ties are broken by submission time, then by id.
    */
   readonly order?: (a: ExecutionView, b: ExecutionView, state: PolicyState) => number;
+  /**
+   * Whether users take turns in every `queueOrder`: long cells are suspended for others, and a failed
+   * allocation waits for memory. Without it, they do so only with `queueOrder=fair`.
+   */
+  readonly takesTurns?: boolean;
   /** Period of `onTimer`, ms. */
   readonly everyMs?: number;
   /** Called every `everyMs` while work runs or waits; returns what to do. */

@@ -18,7 +18,7 @@ import { chargeSharers } from './charges.ts';
 export function reviewSharedGpus(state: State): void {
   for (const id of takeMarks(state.marks.sharedGpus)) {
     const host = state.hosts[id]!;
-    if (state.isFairShare) chargeSharers(state, host);
+    if (state.takesTurns) chargeSharers(state, host);
     if (state.config.gpuSharing !== 'managed' || host.state !== 'up') continue;
     rebookCells(state, host);
     for (const proc of host.processes) {

@@ -6,7 +6,7 @@ import type { TrackedProcess } from './gpu.ts';
 import type { Host } from './host.ts';
 import type { Marks } from './marks.ts';
 import type { Session } from './session.ts';
-import type { Share, TimeSlice, Turn } from './share.ts';
+import { newTurn, type Share, type TimeSlice, type Turn } from './share.ts';
 import type { PoolEstimate, Scaling, State } from './state.ts';
 import type { Totals } from './totals.ts';
 
@@ -48,7 +48,7 @@ export interface Snapshot {
   readonly reservations: number;
   /** present only on a live site */
   readonly live?: Pick<State, 'site' | 'hostTypes' | 'bounds'>;
-  /** the users' fair-share state; present only with `queueOrder=fair` */
+  /** the users' fair-share state; present only while users take turns */
   readonly turns?: { readonly shares: readonly Share[]; readonly isTimerArmed: boolean };
 }
 
@@ -80,7 +80,7 @@ export function takeSnapshot(state: State): Snapshot {
     ...(state.site && {
       live: { site: state.site, hostTypes: state.hostTypes, bounds: state.bounds },
     }),
-    ...(state.isFairShare && {
+    ...(state.takesTurns && {
       turns: { shares: [...state.shares.values()], isTimerArmed: state.turnTimerArmed },
     }),
   };
@@ -107,6 +107,7 @@ export function restoreState(state: State, source: Snapshot): void {
   if (copy.version === 2) upgradeFrom2(copy);
   if (copy.version <= 3) upgradeFrom3(copy);
   if (copy.version <= 5) upgradeFrom5(copy);
+  if (state.takesTurns && copy.turns === undefined) beginTurns(copy);
   state.now = copy.now;
   Object.assign(state, copy.live);
   state.hosts.push(...copy.hosts);
@@ -205,10 +206,23 @@ function upgradeFrom5(snapshot: Snapshot): void {
   for (const gpu of hosts.flatMap(({ gpus }) => gpus)) Reflect.deleteProperty(gpu, 'reservedFor');
   const slots = (executions.slots as FlatExecution[]).map(groupedExecution);
   Object.assign(executions, { slots });
-  if (turns === undefined) return;
-  for (const host of hosts) host.reservedFor = -1;
-  for (const { reserved } of slots) reserved.length = 0;
+  if (turns !== undefined) dropReservedHosts(snapshot);
+}
+
+function dropReservedHosts(snapshot: Snapshot): void {
+  for (const host of snapshot.hosts) host.reservedFor = -1;
+  for (const { reserved } of snapshot.executions.slots) reserved.length = 0;
   Object.assign(snapshot, { reservations: 0 });
+}
+
+/** Up to 0.7.0, any other order than `fair` switched turns off, so its cells have none yet. */
+function beginTurns(snapshot: Snapshot): void {
+  dropReservedHosts(snapshot);
+  for (const cell of snapshot.executions.slots) {
+    cell.turn ??= newTurn(false);
+    if (cell.state === 'running')
+      cell.turn.slice ??= { since: cell.executedAt, charged: 0, earlyUntil: -1, protectedUntil: 0 };
+  }
 }
 
 function groupedExecution(flat: FlatExecution): Execution {

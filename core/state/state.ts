@@ -6,7 +6,7 @@ import { NO_JOB_FACTS } from '../job-facts.ts';
 import type { ExecutionView, Policy, PolicyOptions, PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
 import { Contenders } from './contenders.ts';
-import { type Execution, type ExecutionTable, newExecutionTable } from './execution.ts';
+import { type Execution, type ExecutionTable, newExecutionTable, servedMs } from './execution.ts';
 import type { Crowd } from './gpu.ts';
 import type { Host } from './host.ts';
 import { HostIndex } from './host-index.ts';
@@ -21,6 +21,7 @@ import { newTotals, type Totals } from './totals.ts';
 import {
   byExpectedTime,
   byFairShare,
+  byPrecedence,
   bySubmission,
   type ExecutionComparator,
   WaitQueue,
@@ -94,8 +95,8 @@ export interface State extends Rules<State> {
   readonly sharesGpus: boolean;
   /** whether a job with more GPUs than a host has is spread over several */
   readonly spreads: boolean;
-  /** whether waiting cells are ordered by their users' shares, and may suspend running ones */
-  readonly isFairShare: boolean;
+  /** whether waiting cells may suspend running ones, and failed allocations may wait in the queue */
+  readonly takesTurns: boolean;
 
   now: number;
   effects: Effect[];
@@ -127,7 +128,7 @@ export interface State extends Rules<State> {
    */
   readonly placementNeeds: Map<string, number>;
   policyTimerArmed: boolean;
-  /** each user's fair-share weight and GPU usage, by user id; used with `queueOrder=fair` */
+  /** each user's fair-share weight and GPU usage, by user id; only while users take turns */
   readonly shares: Map<number, Share>;
   turnTimerArmed: boolean;
   /**
@@ -146,7 +147,7 @@ export interface State extends Rules<State> {
    * inspects the cluster
    */
   readonly runs: RunIndex | undefined;
-  /** the users and cells that compete for GPUs; only with `queueOrder=fair` */
+  /** the users and cells that compete for GPUs; only while users take turns */
   readonly contenders: Contenders | undefined;
   /** a cache for one pass over the waiting cells; a host's entry is dropped when a cell starts there */
   readonly crowds: Map<Host, Crowd | undefined>;
@@ -181,7 +182,7 @@ export function newState(
     Object.keys(HOST_ORDERS).map((name) => [name, used.indexOf(name as HostOrder)]),
   ) as Record<HostOrder, number>;
   const hostTypes = hostTypesOf(config);
-  const isFairShare = config.queueOrder === 'fair';
+  const takesTurns = usersTakeTurns(policy, config);
   const shares = new Map<number, Share>();
   const keepsGpus =
     policy.commit === 'execution' && config.gpuMemory === 'kept' && config.deviceIds;
@@ -204,7 +205,7 @@ export function newState(
     keepsGpus,
     sharesGpus,
     spreads: policy.container !== 'session' && options.spreads === true,
-    isFairShare,
+    takesTurns,
     now: 0,
     effects: [],
     hosts: [],
@@ -248,8 +249,8 @@ export function newState(
     index: new HostIndex(used.map((name) => HOST_ORDERS[name])),
     orders,
     queue: new WaitQueue(queueComparator(config, policy, policyState)),
-    runs: isFairShare || sharesGpus || seesCluster(policy) ? new RunIndex() : undefined,
-    contenders: isFairShare ? new Contenders(shares) : undefined,
+    runs: takesTurns || sharesGpus || seesCluster(policy) ? new RunIndex() : undefined,
+    contenders: takesTurns ? new Contenders(shares) : undefined,
     crowds: new Map(),
     reservations: 0,
     nominees: [],
@@ -272,10 +273,20 @@ function queueComparator(
   policyState: PolicyState,
 ): ExecutionComparator {
   const { order } = policy;
-  if (config.queueOrder === 'sjf') return byExpectedTime;
   if (config.queueOrder === 'fair') return byFairShare;
-  if (config.queueOrder !== 'policy' || order === undefined) return bySubmission;
-  return (a, b) => order(viewOf(a), viewOf(b), policyState) || bySubmission(a, b);
+  let compare = config.queueOrder === 'sjf' ? byExpectedTime : bySubmission;
+  if (config.queueOrder === 'policy' && order !== undefined)
+    compare = (a, b) => order(viewOf(a), viewOf(b), policyState) || bySubmission(a, b);
+  return usersTakeTurns(policy, config) ? (a, b) => byPrecedence(a, b) || compare(a, b) : compare;
+}
+
+/**
+ * Whether cells are suspended for others, and wait for memory. A strict order rules that out,
+ * because a suspended cell at the head of the queue would hold up all hosts.
+ */
+export function usersTakeTurns({ takesTurns }: Policy, config: Config): boolean {
+  if (config.queueOrder === 'fair') return true;
+  return takesTurns === true && !config.strictOrder && config.gpuSharing !== 'plain';
 }
 
 /**
@@ -284,6 +295,8 @@ function queueComparator(
 export function viewOf(execution: Execution, now = -1): ExecutionView {
   const { model, user, priority, deadlineMs, expectedPeakMb } = execution.job ?? NO_JOB_FACTS;
   const running = execution.state === 'running' && now >= 0;
+  // A suspended cell has run until its pause began.
+  const until = running ? now : execution.turn?.pause?.since;
   return {
     id: execution.id,
     session: execution.session,
@@ -295,7 +308,7 @@ export function viewOf(execution: Execution, now = -1): ExecutionView {
     memoryMb: execution.need.memoryMb,
     vramMb: execution.need.vramMb,
     gpuType: execution.gpuType,
-    servedMs: execution.servedMs + (running ? now - execution.executedAt : 0),
+    servedMs: execution.servedMs + (until === undefined ? 0 : servedMs({ now: until }, execution)),
     // Queue comparators pass no `now`, so they see host -1 even after allocation. That keeps the
     // cell's sort position stable, which the queue needs in order to find and remove the cell.
     host: running ? execution.host : -1,
@@ -327,8 +340,8 @@ export function seesCluster({
 }
 
 /** Whether a decision could depend on which sessions belong to one user. */
-export function knowsUsers({ isFairShare, policy }: State): boolean {
-  return isFairShare || seesCluster(policy);
+export function knowsUsers({ takesTurns, policy }: State): boolean {
+  return takesTurns || seesCluster(policy);
 }
 
 /**

@@ -223,18 +223,21 @@ export function byExpectedTime(a: Execution, b: Execution): number {
 }
 
 /**
- * Fair order: interrupted cells, then starved cells, then ordinary cells, then background cells.
- * Within each group: by priority, new cells first, then by least recent usage, and jobs last.
+ * What comes before any order while users take turns: interrupted cells, then starved cells, then
+ * ordinary cells, then background cells, and within each group the higher priority.
  */
+export function byPrecedence({ turn: left }: Execution, { turn: right }: Execution): number {
+  const groupOf = (urgency: number) => (urgency === URGENCY.fresh ? URGENCY.none : urgency);
+  return groupOf(left!.urgency) - groupOf(right!.urgency) || right!.priority - left!.priority;
+}
+
+/** Fair order: by precedence, then new cells first, then by least recent usage, and jobs last. */
 export function byFairShare(a: Execution, b: Execution): number {
   const left = a.turn!;
   const right = b.turn!;
-  const isOrdinary = (urgency: number) => urgency === URGENCY.fresh || urgency === URGENCY.none;
-  const byUrgency = left.urgency - right.urgency;
-  if (byUrgency !== 0 && !(isOrdinary(left.urgency) && isOrdinary(right.urgency))) return byUrgency;
   return (
-    right.priority - left.priority ||
-    byUrgency ||
+    byPrecedence(a, b) ||
+    left.urgency - right.urgency ||
     left.standing - right.standing ||
     (left.isJob ? 1 : 0) - (right.isJob ? 1 : 0) ||
     bySubmission(a, b)

@@ -2,13 +2,17 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
+import type { Effect } from '../../core/effects.ts';
 import { POLICIES } from '../../core/policies/index.ts';
+import type { Policy } from '../../core/policies/policy.ts';
 import { Core } from '../../core/scheduler.ts';
+import { STEP } from '../../core/state/execution.ts';
 import { isMet, parseTarget } from '../../experiments/capacity/target.ts';
+import leastServed from '../../experiments/examples/policies/least-served.ts';
 import { Engine } from '../../sim/engine.ts';
 import { HostDisk } from '../../sim/host-disk.ts';
 import { configFor } from '../../sim/policy-file.ts';
-import { modelsOf } from '../../sim/scenarios.ts';
+import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
 import { simulate } from '../../sim/simulate.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
@@ -137,6 +141,56 @@ test('without parking, a process that has waited and failed can be ended for a n
   const options = { gpusPerHost: 4, growthCells: 3, stayingShare: 1, parking: false, seed: 12_007 };
   const { of } = await run(lesson, 5, options);
   assert.ok(of('oom_errors') > 0);
+});
+
+async function lesson(seed: number, policy: Policy, options: PartialConfig = {}) {
+  const trace = synthesize({ profile: 'class-lesson', sessions: 24, hours: 24, seed });
+  const config = configFor(policy, SCENARIOS.fixed, { hosts: 1, gpusPerHost: 4, seed }, options);
+  return { trace, config, ...(await simulate({ trace, policy, config })) };
+}
+
+test('another order changes who goes next, and allocations still wait for memory', async () => {
+  const own = (await lesson(12_013, POLICIES['shared']!)).summary;
+  const others = [
+    lesson(12_013, leastServed),
+    lesson(12_013, POLICIES['shared']!, { queueOrder: 'fifo' }),
+  ];
+  for (const { summary } of await Promise.all(others)) {
+    assert.is(summary['oom_errors'], 0);
+    assert.ok(Number(summary['suspensions']) > 0);
+    assert.is.not(summary['daily_lost_minutes'], own['daily_lost_minutes']);
+  }
+});
+
+test('a strict order says that it switches turns off', async () => {
+  const options = { queueOrder: 'fifo', strictOrder: true } as const;
+  const { warnings, of } = await run(BESIDE_TRAINING, 14, options);
+  assert.is(of('suspensions'), 0);
+  assert.match(warnings.join(), 'strictOrder switches turns off');
+});
+
+test('waiting cells do not move to the GPU on which most cells take turns', async () => {
+  const policy = POLICIES['shared']!;
+  const { trace, config } = await lesson(12_013, policy);
+  const trainings = [0, 0, 0, 0];
+  const after = (_event: unknown, effects: readonly Effect[]): void => {
+    for (const effect of effects)
+      if (effect.kind === 'reply' && effect.execution.steps[STEP.run]! > 300_000)
+        trainings[gpuOf.get(effect.session)!]!++;
+      else if (effect.kind === 'execute')
+        gpuOf.set(
+          effect.session,
+          engine.core.state.executions.slots[effect.execution]!.sharedDevice,
+        );
+  };
+  const gpuOf = new Map<number, number>();
+  const engine: Engine = new Engine(trace, policy, config, { before: () => undefined, after }, {});
+  while (engine.advance(1_000, Number.POSITIVE_INFINITY));
+  assert.is(
+    trainings.reduce((sum, each) => sum + each),
+    24,
+  );
+  assert.ok(Math.max(...trainings) <= 8, String(trainings));
 });
 
 test('the named policies, and batch jobs, still take whole GPUs', async () => {

@@ -3,6 +3,7 @@ import { access } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { usersTakeTurns } from '../../../core/state/state.ts';
 import {
   findKernelSpecs,
   findPython,
@@ -153,6 +154,7 @@ export async function runGateway(
         data,
         cluster: { ...cluster, grants },
         config: gatewayConfig(config, config.hosts, described.elastic !== undefined),
+        takesTurns: usersTakeTurns(policy, config),
         site: siteNow?.(),
         reloaded,
         refused: [...refused.values()],

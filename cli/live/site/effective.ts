@@ -31,6 +31,8 @@ export interface InForce {
   cluster: ClusterFile;
   /** the scheduler's options */
   config: Config;
+  /** whether its users take turns */
+  takesTurns: boolean;
   /** the site file as it was last read; undefined without one */
   site: Site | undefined;
   /** values of limit options that the gateway has reloaded from the site file since it started */
@@ -229,11 +231,11 @@ export function warnIfNeverUsed(name: string, value: unknown, warn: Warn): void 
 function warnIfUnused(
   name: string,
   value: unknown,
-  { config, cluster }: InForce,
+  { takesTurns, cluster }: InForce,
   warn: Warn,
 ): void {
   warnIfNeverUsed(name, value, warn);
-  if (name in FAIR_SHARE_OPTIONS && config.queueOrder !== 'fair' && !isDefaultOf(name, value))
+  if (name in FAIR_SHARE_OPTIONS && !takesTurns && !isDefaultOf(name, value))
     warn(name, 'has no effect unless users take turns, as under the policy shared');
   if (value && name === 'keepAwakeDays' && cluster.elastic !== undefined)
     warn(name, 'has no effect on a site that releases hosts');

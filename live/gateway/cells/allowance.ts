@@ -40,8 +40,8 @@ export class Allowance {
     return this.#options.loop.core.state.policy.dynamicRequests;
   }
 
-  get isFairShare(): boolean {
-    return this.#options.loop.core.state.isFairShare;
+  get takesTurns(): boolean {
+    return this.#options.loop.core.state.takesTurns;
   }
 
   /** Whether the kernel's cells start without GPUs, and get them if their executor asks. */

@@ -201,7 +201,7 @@ export class Cells {
     const moves = moveEveryCell() ? { moves: true } : {};
     const asked = { session: kernel.session, cell: cell.cell, need: currentNeed(cell), ...moves };
     const submittedAt = submittedAtOf(loop, cell);
-    const turn = loop.core.state.isFairShare && fairShareFieldsOf(cell.submit);
+    const turn = loop.core.state.takesTurns && fairShareFieldsOf(cell.submit);
     const gpuType = this.#gpuTypes.of(kernel, cell);
     this.#options.provisioning.useSpareWith(gpuType);
     loop.post({

@@ -148,7 +148,7 @@ export class Intake {
     const choice = hints.notebookGpus ?? hints.notebookGpuType ?? hints.gpuType;
     const { delivery, allowance } = this.#options;
     const all = choice === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
-    if (background && !allowance.isFairShare) all.push(NEEDS_FAIR_SHARE);
+    if (background && !allowance.takesTurns) all.push(NEEDS_FAIR_SHARE);
     all.push(...missedNotes(kernel, cell));
     if (all.length === 0) return;
     const text = all.map((note) => `NotebookOS: ${note}\n`).join('');

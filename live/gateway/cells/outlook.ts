@@ -56,7 +56,7 @@ function causeOf(state: State, execution: Execution, rivals: readonly Execution[
       : '';
   const { turn } = execution;
   if (turn?.isBackground) return 'A background cell gets only GPUs that would otherwise be idle.';
-  if (!state.isFairShare || turn === undefined || state.config.timeSliceMs === 0)
+  if (!state.takesTurns || turn === undefined || state.config.timeSliceMs === 0)
     return 'On this cluster, running cells keep their GPUs until they end.';
   const owner = ({ session }: Execution): number => userOf(state.sessions[session]!);
   const others = rivals.filter((each) => owner(each) !== owner(execution));

@@ -32,7 +32,7 @@ export class Prompts {
   /** Call with each message between a client and the kernel, once it has been routed. */
   observe(kernel: LiveKernel, { header, content }: JupyterMessage): void {
     const cell = kernel.running;
-    if (cell === undefined || !this.#loop.core.state.isFairShare) return;
+    if (cell === undefined || !this.#loop.core.state.takesTurns) return;
     const type = readField(header, 'msg_type');
     const stop = this.#stops.get(cell);
     if (type === 'debug_event') {

@@ -71,7 +71,7 @@ export function refuseUnfit(
       `${user} has ${open} unfinished jobs, and may have no more (jobsPerUser)`,
       'Wait for one to end, or use nbos cancel.',
     );
-  if (job.background && !loop.core.state.isFairShare)
+  if (job.background && !loop.core.state.takesTurns)
     throw new NbosError(
       'request-invalid',
       'background jobs need a policy that can suspend them',

@@ -66,7 +66,7 @@ export class QueuePass {
     for (const job of jobs.filter(({ machine }) => !isHeld(machine))) {
       const { gpus, cpus, memoryMb, background, kind, environment } = job.record;
       const isOrdered =
-        loop.core.state.isFairShare && gpus > 0 && !rulesOf(job.record).isInteractive;
+        loop.core.state.takesTurns && gpus > 0 && !rulesOf(job.record).isInteractive;
       const likeness = isOrdered
         ? [failing.includes(environment) && environment]
         : [gpus, cpus, memoryMb, kind, environment];

@@ -244,7 +244,7 @@ export class Quotas {
   sendShare(name: string, isChanged = false): void {
     const { loop, table } = this.#options;
     const isKnown = this.#shared.has(name);
-    if (!loop.core.state.isFairShare || (isKnown && !isChanged)) return;
+    if (!loop.core.state.takesTurns || (isKnown && !isChanged)) return;
     this.#shared.add(name);
     const lately = isKnown ? {} : { latelyGpuMillis: this.#lately(name) };
     loop.post({

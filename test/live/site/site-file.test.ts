@@ -137,7 +137,7 @@ test('flags that overruled the file do so after a restart, until the file is nam
 async function inForce(flags: object = {}) {
   const start = gatewayStart({ data: at('data'), ...flags });
   const cluster = await started(flags);
-  const running = { start, data: at('data'), cluster };
+  const running = { start, data: at('data'), cluster, takesTurns: false };
   const scheduler = resolveConfig(cluster.config, { fixed: true });
   return (reloaded = {}) => {
     const now = { ...running, config: scheduler, site: readSite(config), reloaded };
