@@ -21,7 +21,15 @@ import { inFolder } from './nbos.ts';
 
 /** The journals of these releases hold events, but not what the scheduler decided. */
 const WITHOUT_DECISIONS = ['0d53d31', '9af94fa'];
-const RELEASES = [...WITHOUT_DECISIONS, 'accab8b4', '916ed3fd', '1d5c794e', '19b1e0f4', '06108c82'];
+const RELEASES = [
+  ...WITHOUT_DECISIONS,
+  'accab8b4',
+  '916ed3fd',
+  '1d5c794e',
+  '19b1e0f4',
+  '06108c82',
+  'd17c6638',
+];
 const OTHERWISE =
   /^From the record alone, because this version's scheduler does not reproduce the run\./m;
 
@@ -256,7 +264,7 @@ test('a long record is divided into parts, and each cell counts once', () =>
     assert.ok(Math.abs(totals.heldGpuHours / summary.bound_gpu_hours - 1) < 0.01);
   }));
 
-for (const release of ['19b1e0f4', '06108c82'])
+for (const release of ['19b1e0f4', '06108c82', 'd17c6638'])
   test(`${release}: a run on shared GPUs, of a trace with their memory, opens as recorded`, () =>
     inFolder(async (dir) => {
       const trace = dataFile(`releases/${release}/recorded-class`);

@@ -170,6 +170,7 @@ async function runRentingSite(): Promise<string> {
   const gateway = await renting.start([
     ...RENTING,
     '/bin/false',
+    ...PYTHON,
     '--workspace',
     join(site, 'workspace'),
   ]);

@@ -60,6 +60,13 @@ const RELEASES = {
     atEnd: 50.09,
     compared: [15.37, 21.37],
   },
+  d17c6638: {
+    cells: 24,
+    provisioned: 50.38,
+    bound: 11.49,
+    atEnd: 50.09,
+    compared: [15.37, 21.37],
+  },
 };
 
 /** A copy of what `record-simulator.ts` had a release write. */
@@ -149,7 +156,9 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     }
     for (const { title } of tables) assert.ok(experiment.includes(title), title);
     // From 916ed3fd on, releases have the corrections that the warning is about.
-    const isCorrected = ['916ed3fd', '1d5c794e', '19b1e0f4', '06108c82'].includes(release);
+    const isCorrected = ['916ed3fd', '1d5c794e', '19b1e0f4', '06108c82', 'd17c6638'].includes(
+      release,
+    );
     for (const page of [run, comparison, experiment])
       assert.is(page.includes('An earlier release'), !isCorrected);
     assert.not.match(run + comparison + experiment, /undefined|NaN/);
@@ -237,7 +246,15 @@ test('0d53d31: a run is read under the present names', async () => {
   assert.equal((await read('run', 'timeline.csv', 'allocated_gpus')).slice(0, 3), [9, 0, 9]);
 });
 
-for (const release of ['9af94fa', 'accab8b4', '916ed3fd', '1d5c794e', '19b1e0f4', '06108c82'])
+for (const release of [
+  '9af94fa',
+  'accab8b4',
+  '916ed3fd',
+  '1d5c794e',
+  '19b1e0f4',
+  '06108c82',
+  'd17c6638',
+])
   test(`${release}: the columns of every CSV file keep their positions`, async () => {
     const cwd = storedBy(release);
     await nbos('simulate --trace trace --config config.json --events --out new/run', cwd);

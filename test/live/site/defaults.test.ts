@@ -27,6 +27,7 @@ const DEFAULTS_OF: Record<string, DefaultsRelease> = {
   '1d5c794e': '0.4.0',
   '19b1e0f4': '0.5.0',
   '06108c82': '0.6.0',
+  d17c6638: '0.7.0',
 };
 const JOINED: Settings = { listen: '127.0.0.1:7400', 'gpus-per-host': 2 };
 const ADOPT: Settings = { defaults: NEWEST_RELEASE };
