@@ -22,7 +22,7 @@ test.before(async () => {
   if (missingKernel) return;
   if (start?.kind !== 'command') throw new Error('the tutorial must begin with nbos up');
   await system.start([
-    ...nbosArguments(start.line),
+    ...nbosArguments(start.line.replace(/ --data \S+/, '')),
     '--workspace',
     workspace,
     ...LONG_HOST_TIMEOUT,
@@ -63,7 +63,11 @@ testWithPart(
   missingKernel,
   'the reference gives the defaults of a running nbos up',
   async () => {
-    const { settings } = await system.json<EffectiveSettings>('/nbos/settings');
+    const plain = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
+    await plain.start(['up', '--port', '0', '--workspace', workspace]);
+    const { settings } = await plain
+      .json<EffectiveSettings>('/nbos/settings')
+      .finally(() => plain.stop());
     // The gateway lists the options that differ from their general defaults.
     const used = new Map(settings.map((each) => [each.siteName?.replace('gateway.', ''), each]));
     const page = readFileSync(join(PROJECT_ROOT, 'docs/reference/options.md'), 'utf8');

@@ -1,5 +1,6 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { AUTO } from '../../../core/auto-policy.ts';
 import type { Config, PartialConfig } from '../../../core/config/options.ts';
 import { NbosError } from '../../../core/errors.ts';
 import type { Policy } from '../../../core/policies/policy.ts';
@@ -42,6 +43,13 @@ export type LoadPolicy = (
 ) => Promise<{ policy: Policy; config: Config; warnings?: readonly string[] }>;
 
 const DEFAULT_HOSTS = 4;
+const DEFAULT_GPUS = 2;
+/** `nbos up` without GPUs. Its one host can run as many cells at once as the default hosts can. */
+export const LAPTOP: Settings = {
+  hosts: 1,
+  'gpus-per-host': DEFAULT_HOSTS * DEFAULT_GPUS,
+  policy: AUTO.name,
+};
 const REPLICAS = 3;
 /** Default of --hosts on a site that autoscales or has defaults from before 0.6.0. */
 const MAX_HOSTS = 16;
@@ -222,7 +230,7 @@ async function describedHosts(
     const known = before?.hosts[index];
     const id = known?.id ?? `h${index + 1}`;
     const devices = shared?.[index] ?? (gpus === undefined ? known?.devices : undefined);
-    if (devices === undefined) return { id, gpus: gpus ?? known?.gpus ?? 2 };
+    if (devices === undefined) return { id, gpus: gpus ?? known?.gpus ?? DEFAULT_GPUS };
     return { id, gpus: devices.length, devices };
   });
 }

@@ -5,15 +5,17 @@ import { leasesTold, parkingTold, roomTold } from '../../../live/doctor/features
 import type { ClusterFile } from '../options/cluster-file.ts';
 import { describedDocker } from '../options/docker-options.ts';
 import { isEngineElsewhere } from '../options/gpu-options.ts';
-import { describedOptions } from '../options/system-options.ts';
+import { describedOptions, LAPTOP } from '../options/system-options.ts';
 import type { Settings } from '../settings/settings.ts';
 
 /** Settings that make sense only with several hosts or simulated GPUs. */
 const SIMULATING = ['hosts', 'gpus-per-host', 'min-hosts', 'move-every-cell'] as const;
+/** Without a GPU, these settings also ask for the cluster of four simulated hosts. */
+const STUDYING = ['policy', 'enable-faults', 'provision-command', 'listen-after-invite'] as const;
 
 /**
- * The settings with which a new system lends this machine's GPUs, as one host. None if the machine
- * has no GPU, or if the operator asks for simulated hosts.
+ * The settings with which a new system is one host, with this machine's GPUs or else with simulated
+ * ones. None if the operator asks for a cluster of simulated hosts.
  */
 export async function ownGpuSettings(
   given: Settings,
@@ -26,7 +28,7 @@ export async function ownGpuSettings(
   try {
     const { kind, leftOut = [] } = await findGpus({ devices, count: undefined });
     for (const gpu of leftOut) warn(`${leftOutText(gpu)}; it is left out`);
-    if (kind !== 'nvidia') return {};
+    if (kind !== 'nvidia') return withoutGpus(given);
     // Leave `hosts` unset on a site that can grow, where it would keep further machines from
     // joining.
     if (given['listen-after-invite']) return given['gpu-device'] ? {} : { 'gpu-device': devices };
@@ -34,8 +36,14 @@ export async function ownGpuSettings(
   } catch (error) {
     if (!(error instanceof NbosError) || given['gpu-device'] !== undefined) throw error;
     warn(`this machine's GPUs cannot be used: ${error.message}`);
-    return {};
+    return withoutGpus(given);
   }
+}
+
+function withoutGpus(given: Settings): Settings {
+  const { replicas, hostTypes } = describedOptions(given).config;
+  const asked = [given['gpu-device'], replicas, hostTypes, ...STUDYING.map((name) => given[name])];
+  return asked.some(Boolean) ? {} : LAPTOP;
 }
 
 /** Lines for the start-up text: what the real GPUs of this machine cannot do, and the cure. */

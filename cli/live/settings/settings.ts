@@ -212,7 +212,7 @@ export const GATEWAY = {
   ),
   hosts: setting(
     'positive',
-    'number of hosts (default 4, or 1 if nbos up finds GPUs); with --listen, an optional limit (16 with autoscaling)',
+    'number of hosts (default 1 for a plain nbos up, and otherwise 4); with --listen, an optional limit (16 with autoscaling)',
   ),
   'min-hosts': setting(
     'count',

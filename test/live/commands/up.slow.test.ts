@@ -221,4 +221,32 @@ test('sockets get a short private folder', () => {
   assert.ok(folder.length - home.length < 30, folder);
 });
 
+testWithPart(test, missing, 'without a GPU, a new data directory gets one host', async () => {
+  const started = async (folder: string, ...words: string[]) => {
+    const up = await start(['up', '--port', '0', '--data', join(home, folder), ...words]);
+    const { policy, hosts } = JSON.parse(readFileSync(join(home, folder, 'cluster.json'), 'utf8'));
+    return { up, site: `${policy} ${hosts.map(({ gpus }: { gpus: number }) => gpus)}` };
+  };
+  const { up, site } = await started('laptop');
+  try {
+    assert.is(site, 'shared 8');
+    for (const hint of ['', '%%gpus 2', '%%gpus 0.25', '%%gpus 2 background', '%gpus 2'])
+      assert.match(await works(['exec', 'a.ipynb', '--create', `${hint}\n6 * 7`], env, work), '42');
+    for (const gpus of ['2', '0.5'])
+      assert.match(await works(['run', '--gpus', gpus, '--', 'echo', 'ran'], env, work), 'ran');
+  } finally {
+    await stop(up);
+  }
+  for (const [expected, folder, ...words] of [
+    ['shared 8', 'laptop'],
+    ['notebookos 2,2,2,2', 'cluster', '--replicas', '1'],
+    ['notebookos 2,2,2,2', 'cluster'],
+    ['fair 2,2,2,2', 'study', '--policy', 'fair'],
+  ] as const) {
+    const next = await started(folder, ...words, '--set', 'prewarmPool=none');
+    await stop(next.up);
+    assert.is(next.site, expected);
+  }
+});
+
 test.run();
