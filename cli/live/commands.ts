@@ -243,7 +243,7 @@ function addChanging(program: Program): void {
       at: word("an earlier state: a cell's number, or a name from %keep"),
       force: flag('also if values would be missing, or both kernels would write to one file'),
     },
-    async (given) => (await import('./inspect/fork-actions.ts')).forkNotebook(given),
+    async (given) => (await import('./exec/fork-actions.ts')).forkNotebook(given),
     KERNEL,
   );
   addCommand(

@@ -135,9 +135,15 @@ export function lagOf(state: PinFields): string {
   return pinReason(state, 'lag').replace(LAG_PREFIX, '');
 }
 
+/** The execution count of the first cell whose changes are not saved yet, if there is one. */
+export function firstLagging(state: PinFields): number | undefined {
+  const digits = /\d+/.exec(lagOf(state))?.[0];
+  return digits === undefined ? undefined : Number(digits);
+}
+
 /** The pin for the cells that lag in `state`, if any, and for the next one, numbered `count`. */
 export function lagThrough(state: PinFields, count: number): Pin {
-  const first = Number(/\d+/.exec(lagOf(state))?.[0] ?? count);
+  const first = firstLagging(state) ?? count;
   const cells = first === count ? `cell ${count}` : `cells ${first} to ${count}`;
   return { kind: 'lag', reason: LAG_PREFIX + cells, variable: '' };
 }

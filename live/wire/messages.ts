@@ -176,7 +176,7 @@ export type AnswerTo<Kind extends RequestKind> = (Answers &
 export type ForkSource = Pick<ForkRequest, 'at' | 'force'>;
 
 /** A fork's variables, and the execution count that it continues from. */
-export interface ForkedState extends Pick<ForkAnswer, 'when' | 'notes'> {
+export interface ForkedState extends Pick<ForkAnswer, 'when' | 'lastCell' | 'notes'> {
   delta: Delta;
   count: number;
 }

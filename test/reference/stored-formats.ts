@@ -15,6 +15,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`~/.nbos-cells/*.jsonl`',
       'logs of [the recorder](trace-formats.md#the-recorder)',
     ],
+    'cli/live/exec/cell-journal.ts': [
+      '`~/.local/state/nbos/cells/*.json`',
+      'the cells that `nbos exec` has appended to a notebook',
+    ],
     'traces/runs/run-folder.ts': [
       '`run.json`',
       'options, seed and trace of a run and its [CSV files](columns.md); written last',

@@ -5,7 +5,6 @@ import {
   type Arguments,
   demandedText,
   isSet,
-  numberOf,
   printNote,
   printResult,
   textOf,
@@ -13,72 +12,125 @@ import {
 import { connect, connectToKernel } from '../inspect/inspect-actions.ts';
 import { isUnfinished, readOutputs } from '../inspect/kept-outputs.ts';
 import { CellPrinter } from './cell-printer.ts';
+import { CellRunner, logsCommand, type Result, resultOf } from './cell-runner.ts';
+import { type ChosenCell, choiceOf, chosenCells } from './chosen-cells.ts';
+import { namedNotebook } from './named-notebook.ts';
 import { kernelOf } from './notebook-kernel.ts';
-import { type Outcome, SentCell } from './sent-cell.ts';
+import { NotebookWriter } from './notebook-writer.ts';
 
 /** EX_TEMPFAIL of sysexits.h: the cell has not ended yet. */
 const UNFINISHED = 75;
 const INTERRUPTED = 130;
-const KERNEL_ID_CHARS = 8;
-/** Node's timers fire at once for longer times. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
+const EXCLUSIVE_FLAGS = [
+  ['detach', 'wait'],
+  ['cells', 'append'],
+  ['cells', 'detach'],
+  ['cells', 'interrupt'],
+  ['append', 'interrupt'],
+] as const;
+const STOPS: Record<Result['state'], string> = {
+  ok: 'has ended',
+  error: 'has failed',
+  aborted: 'was cancelled',
+  waiting: 'is still waiting',
+  running: 'is still running',
+};
 
-/** `nbos exec`: runs one cell in a notebook's kernel, and prints its outputs. */
+/** `nbos exec`: runs code or a notebook's cells in the notebook's kernel, and prints the outputs. */
 export async function execCode(given: Arguments): Promise<void> {
-  // Until the cell is sent, a signal ends this command at once.
+  // Until a cell is sent, a signal ends this command at once.
   process.removeAllListeners('SIGINT').removeAllListeners('SIGTERM');
-  if (isSet(given, 'detach') && given['wait'] !== undefined)
-    throw new NbosError('usage', 'expected either --detach or --wait');
+  checkFlags(given);
   const code = await codeOf(given);
   const client = connect();
-  const id = randomBytes(6).toString('hex');
-  const printer = new CellPrinter(given, id);
-  const kernel = await kernelOf(client, demandedText(given, 'notebook'), {
-    mayCreate: isSet(given, 'create'),
-    onNote: (text) => printer.note(text),
-  });
+  const name = demandedText(given, 'notebook');
+  const firstId = newCellId();
+  const printer = new CellPrinter(given, firstId);
+  const onNote = (text: string): void => printer.note(text);
+  const kernel = await kernelOf(client, name, { mayCreate: isSet(given, 'create'), onNote });
   if (isSet(given, 'interrupt')) {
     const running = (await client.cells(kernel)).find(isUnfinished);
     await client.send(`/api/kernels/${kernel}/interrupt`, { method: 'POST' });
     const text = running ? 'the cell is being interrupted' : 'no cell is running';
     return printResult(given, text, { kernel, id: running?.msgId ?? null });
   }
-  const cell = new SentCell(client, kernel, id, printer);
-  let isInterrupted = false;
-  // After the first Ctrl-C no listener is left, so a second one ends this command.
-  process.once('SIGINT', () => {
-    isInterrupted = true;
-    cell.interrupt().catch((error: Error) => printer.note(`not interrupted: ${error.message}`));
-  });
-  const waitMs = isSet(given, 'detach') ? 0 : numberOf(given, 'wait');
-  const leaving = new Promise((resolve) => {
-    // A program that limits the time of its commands must not end a training by that.
-    process.once('SIGTERM', resolve);
-    if (waitMs !== undefined) setTimeout(resolve, Math.min(waitMs, MAX_TIMER_MS)).unref();
-  });
-  const outcome = await cell.run(code, leaving).catch((error: unknown) => {
-    printer.close();
-    if (!(error instanceof NbosError) || error.code !== 'gateway-unreachable') throw error;
-    const hint = `The cell may still run, so do not send it again. When the server is back: ${logsCommand(kernel, id)}`;
-    throw new NbosError(error.code, error.message, hint);
-  });
-  conclude(given, { kernel, id }, outcome, printer);
-  if (isInterrupted && process.exitCode === 1) process.exitCode = INTERRUPTED;
-  if (isSet(given, 'detach') && isUnfinished(outcome)) process.exitCode = 0;
+  const choice = textOf(given, 'cells');
+  const writes = choice !== undefined || isSet(given, 'append');
+  // Reading first also refuses a damaged file before any code has run.
+  const notebook = writes ? await namedNotebook(client, name, onNote).read() : undefined;
+  const cells = choice === undefined ? [{ code }] : chosenCells(notebook!, choice, name);
+  if (cells.length === 0) printer.note(`--cells ${choice}: ${name} has no code there.`);
+  const writer = new NotebookWriter(client, kernel, isFile(name) ? name : undefined, onNote);
+  const run = new CellRunner({ given, client, kernel, printer, writer, writes });
+  const results: (Result & { cell: number | undefined })[] = [];
+  let stop = '';
+  for (const [at, cell] of cells.entries()) {
+    if (at > 0) printer.nextCell();
+    const result = await run.run(cell, at === 0 ? firstId : newCellId());
+    results.push({ ...result, cell: cell.place && cell.place.at + 1 });
+    const goesOn = result.state === 'ok' || (result.state === 'error' && cell.mayFail);
+    if (goesOn && !result.hasExited && !run.isInterrupted) continue;
+    stop = stopText(name, cell, result, cells.slice(at + 1));
+    break;
+  }
+  const last = results.at(-1) ?? { id: firstId, state: 'ok', count: 0 };
+  const isComplete = choice !== undefined && stop === '';
+  const ran = choice && results.map(({ cell, id, state, count }) => ({ cell, id, state, count }));
+  const state = isComplete ? 'ok' : last.state;
+  conclude(given, { kernel, ...last, state, ...(ran && { cells: ran }) }, printer);
+  if (stop !== '') printer.note(stop);
+  if (run.isInterrupted && (process.exitCode === 1 || results.length < cells.length))
+    process.exitCode = INTERRUPTED;
+  if (isSet(given, 'detach') && isUnfinished(last)) process.exitCode = 0;
+}
+
+function newCellId(): string {
+  return randomBytes(6).toString('hex');
+}
+
+function isFile(name: string): boolean {
+  return name.endsWith('.ipynb');
+}
+
+function checkFlags(given: Arguments): void {
+  const has = (flag: string): boolean => given[flag] !== undefined && given[flag] !== false;
+  for (const [one, other] of EXCLUSIVE_FLAGS)
+    if (has(one) && has(other))
+      throw new NbosError('usage', `expected either --${one} or --${other}`);
+  const writing = ['cells', 'append'].find(has);
+  if (writing !== undefined && !isFile(demandedText(given, 'notebook')))
+    throw new NbosError('usage', `--${writing} needs an .ipynb file, not the id of a kernel`);
 }
 
 async function codeOf(given: Arguments): Promise<string> {
   // yargs reads a lone "-" as ''.
   const typed = textOf(given, 'code') || undefined;
-  if (isSet(given, 'interrupt')) {
+  if (isSet(given, 'interrupt') || given['cells'] !== undefined) {
     if (typed === undefined) return '';
-    throw new NbosError('usage', '--interrupt takes no code');
+    throw new NbosError(
+      'usage',
+      `--${isSet(given, 'interrupt') ? 'interrupt' : 'cells'} takes no code`,
+    );
   }
   const isPiped = !process.stdin.isTTY && !process.argv.includes('');
   const code = typed ?? (isPiped ? await readAll(process.stdin) : '');
-  if (code.trim() !== '') return code;
+  // The last line break of a here-document would be an empty line in the notebook.
+  if (code.trim() !== '') return isSet(given, 'append') ? code.replace(/\r?\n$/, '') : code;
   const hint = `Give it as an argument or on standard input: nbos exec NOTEBOOK 'print(1)'`;
   throw new NbosError('usage', 'there is no code to run', hint);
+}
+
+/** Says at which of a notebook's cells `--cells` has stopped, and why. '' for other code. */
+function stopText(
+  name: string,
+  { place }: ChosenCell,
+  { state, hasExited }: Result,
+  rest: readonly ChosenCell[],
+): string {
+  if (place === undefined) return '';
+  const why = hasExited ? 'has called exit()' : STOPS[state];
+  const next = rest.length === 0 ? '' : ` Not run: --cells ${choiceOf(rest)}`;
+  return `cell ${place.at + 1} of ${name} ${why}.${next}`;
 }
 
 /** `nbos logs KERNEL --id ID`: prints a cell from its start, as `nbos exec` would have. */
@@ -90,21 +142,17 @@ export async function showCell(given: Arguments): Promise<void> {
     follows: isSet(given, 'follow'),
     onOutput: (output) => printer.add(output),
   });
-  conclude(given, { kernel: kernel.id, id }, cell, printer);
-}
-
-function logsCommand(kernel: string, id: string): string {
-  return `nbos logs ${kernel.slice(0, KERNEL_ID_CHARS)} --id ${id} --follow`;
+  conclude(given, { kernel: kernel.id, ...resultOf(id, cell, printer) }, printer);
+  await new NotebookWriter(client, kernel.id, undefined, (text) => printer.note(text)).update();
 }
 
 function conclude(
   given: Arguments,
-  { kernel, id }: { kernel: string; id: string },
-  { state, count }: Outcome,
+  { kernel, id, state, count, cells }: Result & { kernel: string; cells?: readonly object[] },
   printer: CellPrinter,
 ): void {
   const printed = printer.close();
-  if (isSet(given, 'json')) printResult(given, '', { kernel, id, state, count, ...printed });
+  if (isSet(given, 'json')) printResult(given, '', { kernel, id, state, count, ...printed, cells });
   else if (isUnfinished({ state })) {
     const command = logsCommand(kernel, id);
     printNote(given, `NotebookOS: the cell is still ${state}. To see its output: ${command}`);

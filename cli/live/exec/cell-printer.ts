@@ -2,6 +2,7 @@ import { stripVTControlCharacters } from 'node:util';
 import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
 import { type Arguments, isSet, textOf as optionOf, printNote } from '../../arguments.ts';
 import { ended, outputsText, textOf } from '../inspect/outputs-text.ts';
+import { FoldedText } from './folded-text.ts';
 import { OutputFolder } from './output-folder.ts';
 import { ShortenedText } from './shortened-text.ts';
 
@@ -38,16 +39,25 @@ export class CellPrinter {
   readonly #given: Arguments;
   readonly #folder: OutputFolder;
   readonly #shortened: Partial<Record<Stream, ShortenedText>> = {};
+  readonly #folded: Partial<Record<Stream, FoldedText>> = {};
   readonly #printed: Printed = { stdout: '', stderr: '', error: null, files: [], shortened: {} };
 
   constructor(given: Arguments, cell: string) {
     this.#given = given;
     this.#folder = new OutputFolder(optionOf(given, 'out'), cell, (text) => this.note(text));
-    for (const stream of ['stdout', 'stderr'] as const)
-      if (!isSet(given, 'full') && !this.#isTerminal(stream))
-        this.#shortened[stream] = new ShortenedText(`${stream}.txt`, this.#folder, (text) =>
-          this.#print(stream, text),
-        );
+    for (const stream of ['stdout', 'stderr'] as const) {
+      if (isSet(given, 'full') || this.#isTerminal(stream)) continue;
+      const print = (text: string): void => this.#print(stream, text);
+      const shortened = new ShortenedText(`${stream}.txt`, this.#folder, print);
+      this.#shortened[stream] = shortened;
+      this.#folded[stream] = new FoldedText((text) => shortened.write(text));
+    }
+  }
+
+  /** Call between two cells. `error` then reports the next cell alone. */
+  nextCell(): void {
+    for (const folded of Object.values(this.#folded)) folded.close();
+    this.#printed.error = null;
   }
 
   get hasError(): boolean {
@@ -69,6 +79,7 @@ export class CellPrinter {
 
   close(): Printed {
     for (const stream of ['stdout', 'stderr'] as const) {
+      this.#folded[stream]?.close();
       this.#shortened[stream]?.close();
       this.#printed.shortened[stream] = this.#shortened[stream]?.file;
     }
@@ -97,13 +108,15 @@ export class CellPrinter {
 
   /** IPython colours tracebacks and help, whoever reads them. */
   #writeColoured(stream: Stream, text: string): void {
+    // A traceback or a value must not overwrite the line of a progress bar.
+    this.#folded[stream]?.close();
     this.#write(stream, this.#isTerminal(stream) ? text : stripVTControlCharacters(text));
   }
 
   #write(stream: Stream, text: string): void {
-    const shortened = this.#shortened[stream];
-    if (shortened === undefined) this.#print(stream, text);
-    else shortened.write(text);
+    const folded = this.#folded[stream];
+    if (folded === undefined) this.#print(stream, text);
+    else folded.write(text);
   }
 
   #print(stream: Stream, text: string): void {

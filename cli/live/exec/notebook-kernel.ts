@@ -6,8 +6,8 @@ import { HttpFailure } from '../../../live/client/failures.ts';
 import { CREATE_MS } from '../../../live/client/remote-kernel.ts';
 import { notebookAt } from '../../../live/files/notebook-identity.ts';
 import { unwritable } from '../../../traces/files/output.ts';
+import { onServer, REMOTE } from './named-notebook.ts';
 
-const REMOTE = 'server:';
 const MIN_ID_CHARS = 4;
 const EMPTY_NOTEBOOK = { cells: [], metadata: {}, nbformat: 4, nbformat_minor: 5 };
 
@@ -33,7 +33,7 @@ interface Wish {
 export async function kernelOf(client: AdminClient, name: string, wish: Wish): Promise<string> {
   if (!name.endsWith('.ipynb')) return ownKernelWithId(client, name);
   const { request, content } = name.startsWith(REMOTE)
-    ? await placeOnServer(client, name.slice(REMOTE.length), wish)
+    ? await placeOnServer(client, name, wish)
     : await placeHere(name, wish);
   const join = (spec: string) =>
     client.json<{ id: string; name: string }>('/nbos/kernels/join', {
@@ -101,8 +101,7 @@ function contentOf(path: string): Content | undefined {
 }
 
 async function placeOnServer(client: AdminClient, name: string, wish: Wish): Promise<Place> {
-  const path = posix.normalize(name).replace(/^\/+/, '');
-  const url = `/api/contents/${path.split('/').map(encodeURIComponent).join('/')}`;
+  const { path, url } = onServer(name);
   try {
     const { content } = await client.json<{ content: Content }>(url);
     return { request: { path }, content };

@@ -5,6 +5,7 @@ import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { RemoteKernel } from '../../../live/client/remote-kernel.ts';
 import { parseObject, readField } from '../../../live/jupyter/fields.ts';
 import { displayIdOf, type NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
+import type { GuestReply } from '../../../live/jupyter/guest.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import { textOf } from '../inspect/outputs-text.ts';
@@ -19,7 +20,11 @@ const MAX_UPDATED = 100;
 const NOTICE_ID = 'nbos-';
 const OUTPUTS = new Set(['stream', 'display_data', 'execute_result', 'error']);
 
-export type Outcome = Pick<CellRecord, 'state' | 'count'>;
+export interface Outcome extends Pick<CellRecord, 'state' | 'count'> {
+  /** whether `exit()` has ended the cell */
+  hasExited?: boolean;
+  guest?: GuestReply | undefined;
+}
 
 /** One cell that `nbos exec` runs. Other clients' cells on the same kernel are ignored. */
 export class SentCell {
@@ -31,6 +36,7 @@ export class SentCell {
   readonly #updated = new Map<string, NotebookOutput>();
   #noticeLines: string[] = [];
   #reply: Record<string, unknown> | undefined;
+  #guest: GuestReply | undefined;
   #isIdle = false;
   #finish: (outcome: Outcome) => void = () => undefined;
 
@@ -41,8 +47,11 @@ export class SentCell {
     this.#printer = printer;
   }
 
-  /** Runs the code until it ends, or until `leaving` resolves. The cell then continues. */
-  async run(code: string, leaving: Promise<unknown>): Promise<Outcome> {
+  /**
+   * Runs the code until it ends, or until `leaving` resolves. The cell then continues. `cellId` is
+   * the id of the notebook's cell that has this code.
+   */
+  async run(code: string, cellId: string | undefined, leaving: Promise<unknown>): Promise<Outcome> {
     let onLost: (error: NbosError) => void = () => undefined;
     const ended = new Promise<Outcome>((resolve, reject) => {
       this.#finish = resolve;
@@ -58,7 +67,7 @@ export class SentCell {
       const header = { ...newHeader('execute_request', kernel.session), msg_id: this.#id };
       // A failure of this cell must not cancel the cells that JupyterLab has queued behind it.
       const content = { code, silent: false, allow_stdin: false, stop_on_error: false };
-      const metadata = { nbos: { notices: true, guest: true } };
+      const metadata = { cellId, nbos: { notices: true, guest: true } };
       kernel.send('shell', messageOf({ header, metadata, content }));
       const outcome = await Promise.race([ended, leaving.then(() => undefined)]);
       if (outcome !== undefined) return outcome;
@@ -93,8 +102,10 @@ export class SentCell {
     if (readField(message.parent, 'msg_id') !== this.#id) return;
     const content = parseObject(message.content);
     if (content === undefined) this.#printer.note('an output was too large to be read.');
-    else if (type === 'execute_reply') this.#reply = content;
-    else if (type === 'status') this.#isIdle ||= content['execution_state'] === 'idle';
+    else if (type === 'execute_reply') {
+      this.#reply = content;
+      this.#guest = parseObject(message.metadata)?.['nbos'] as GuestReply | undefined;
+    } else if (type === 'status') this.#isIdle ||= content['execution_state'] === 'idle';
     else if (displayIdOf(content).startsWith(NOTICE_ID))
       this.#showNotice(textOf(Object(content['data'])['text/plain']));
     else this.#show(type, content);
@@ -128,6 +139,11 @@ export class SentCell {
     for (const { source, data } of Array.isArray(payload) ? payload : [])
       if (source === 'page') this.#show('display_data', { data });
     this.#reply = undefined;
-    this.#finish({ state, count: typeof count === 'number' ? count : 0 });
+    this.#finish({
+      state,
+      count: typeof count === 'number' ? count : 0,
+      hasExited: reply['nbos_exited'] === true,
+      guest: this.#guest,
+    });
   }
 }

@@ -14,7 +14,6 @@ import {
   printResult,
 } from '../../arguments.ts';
 import { isUnfinished, readOutputs } from './kept-outputs.ts';
-import { insertOutputs } from './notebook-file.ts';
 import { outputsText } from './outputs-text.ts';
 import { kernelsText, statusText } from './status-text.ts';
 
@@ -105,15 +104,10 @@ export async function saveOutput(given: Arguments): Promise<void> {
   const withOutputs = await Promise.all(
     ran.map(async (cell) => ({ ...cell, outputs: await client.outputs(kernel.id, cell.msgId) })),
   );
-  const { keepingTrust } = await import('./notebook-trust.ts');
-  let inserted = { filled: 0, missed: 0 };
-  const isTrustKept = keepingTrust(file, () => {
-    inserted = insertOutputs(file, withOutputs);
-  });
-  const { filled, missed } = inserted;
+  const { insertOutputs, localNotebook } = await import('./notebook-file.ts');
+  const notebook = localNotebook(file, (note) => printNote(given, note));
+  const { filled, missed } = await notebook.change((text) => insertOutputs(text, withOutputs));
   const rest = missed === 0 ? '' : `; not in the file: ${counted(missed, 'cell')} that ran`;
   const text = `${file}: outputs of ${counted(filled, 'cell')}${rest}`;
   printResult(given, text, { file, filled, missed });
-  if (!isTrustKept && filled > 0)
-    printNote(given, `if Jupyter shows figures or widgets as text: jupyter trust ${file}`);
 }

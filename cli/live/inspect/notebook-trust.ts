@@ -18,9 +18,9 @@ const LIMIT_MS = 60_000;
  * Jupyter shows widgets and JavaScript figures as text. Returns false if the trust could not be
  * checked or restored.
  */
-export function keepingTrust(path: string, change: () => void): boolean {
+export async function keepingTrust(path: string, change: () => Promise<void>): Promise<boolean> {
   const before = asked('check', path);
-  change();
+  await change();
   if (before === 0) return asked('sign', path) === 0;
   return before === NOT_TRUSTED;
 }

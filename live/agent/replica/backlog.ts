@@ -172,9 +172,10 @@ export class Backlog {
 
   /**
    * Call when a cell's END entry is applied. Updates the timings, and starts saving the GPU state
-   * that the cell has copied to host memory, or the cells whose save is overdue.
+   * that the cell has copied to host memory, or the cells whose save is overdue. A guest's next
+   * cell will wait for the save, so that save starts at once too.
    */
-  afterCell({ runMs, captureMs }: CellTimings): void {
+  afterCell({ runMs, captureMs }: CellTimings, isGuest = false): void {
     const { process, log, kernel, now } = this.#deps;
     this.#lagsSince = this.#lags ? (this.#lagsSince ?? now()) : undefined;
     this.#ranMs += runMs - captureMs;
@@ -185,7 +186,7 @@ export class Backlog {
     const hasCopies = unsaved === 'copied' || (unsaved === 'partly-copied' && this.#lags);
     if (hasCopies && state !== 'broken') this.#write(captureMs);
     // Do not wait for a tick: in a Run All, the next cell would start first.
-    else if (this.#waitsForPause && this.#insistMs > 0)
+    else if (this.#waitsForPause && (isGuest || this.#insistMs > 0))
       inBackground(log, 'cells were not saved', this.saveInPause(), { kernel });
   }
 

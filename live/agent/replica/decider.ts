@@ -1,6 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
 import { workOf } from '../../api/job-types.ts';
-import { readField } from '../../jupyter/fields.ts';
+import { parseObject, readField } from '../../jupyter/fields.ts';
+import { type GuestReply, isFromGuest } from '../../jupyter/guest.ts';
 import { bytesOf, streamNote, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import type {
@@ -127,10 +128,11 @@ export class Decider {
       cell,
       attempt,
       epoch,
-      reply:
+      reply: this.#forGuest(
         this.#interrupted?.attempt === attempt
           ? stoppedReply(start.count)
           : replyOf(reply, limits.replyBytes, start.count),
+      ),
       lastOutput: outputs.lastOfCell,
       ...whole,
       history: table.historyLimits,
@@ -140,6 +142,15 @@ export class Decider {
     // a later cell has started, so it never clears newer state.
     const reset: LogEntry[] = result.exits ? [{ v: 1, type: 'reset', epoch: epoch + 1 }] : [];
     await this.#propose(start, entry, ...reset);
+  }
+
+  /** Adds what a guest needs in order to know which of its earlier cells are still in effect. */
+  #forGuest(reply: EndEntry['reply'], undoneTo?: number): EndEntry['reply'] {
+    const { running, resets } = this.#deps.table.log;
+    if (running === undefined || !isFromGuest(running.submit)) return reply;
+    const nbos: GuestReply = { restarts: resets, undoneTo };
+    const metadata = JSON.stringify({ ...parseObject(bytesOf(reply.metadata)), nbos });
+    return { ...reply, metadata };
   }
 
   /** Says once, under the running cell, that a full disk keeps its changes from being saved. */
@@ -169,7 +180,7 @@ export class Decider {
       cell,
       attempt,
       epoch,
-      reply: { content: JSON.stringify(reply), metadata: '{}' },
+      reply: this.#forGuest({ content: JSON.stringify(reply), metadata: '{}' }, result.undoneTo),
       lastOutput: outputs.lastOfCell,
       // Supersede uncommitted changes to variables, which could commit late and reverse the undo.
       ...(result.delta && { n: changes.n }),

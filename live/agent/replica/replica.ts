@@ -5,6 +5,7 @@ import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import { workOf } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
+import { isFromGuest } from '../../jupyter/guest.ts';
 import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { OpenPrompt } from '../../jupyter/open-prompt.ts';
@@ -38,6 +39,7 @@ import { silenceOf } from '../supervisor/fence.ts';
 import type { ClientChannel, KernelProcess, ProcessEvent } from '../supervisor/kernel-process.ts';
 import { Supervisor, type SupervisorDependencies } from '../supervisor/runner.ts';
 import { type Cell, isCellInProcess } from '../supervisor/state.ts';
+import { prepareUndo } from '../undo/before-cell.ts';
 import { runCommand } from '../undo/commands.ts';
 import { forkedState } from '../undo/fork.ts';
 import { Backlog } from './backlog.ts';
@@ -102,6 +104,8 @@ export class KernelReplica implements Replica, GroupMachine {
   #lastRunIn = 0;
   /** the cell that last started here; a cell starts again after it has asked for GPUs */
   #lastStarted = -1;
+  /** the cell that was last told that it may not be undoable */
+  #lastWarned = -1;
 
   constructor(options: ReplicaOptions, found: FoundGroup) {
     const { kernel, blobs, limits, now, log, notify, devices, outputs, peers, saver } = options;
@@ -172,7 +176,7 @@ export class KernelReplica implements Replica, GroupMachine {
       replica: {
         log: () => table.log,
         held: () => this.#backlog.held,
-        isSaved: () => !this.#changes.isAhead && lagOf(table.log) === '',
+        isSaved: () => this.#isSaved,
         survivors: () => table.survivors(),
         silentMs: () => silenceOf(this.#group.voterHosts, peers, now()),
         gatewaySilentMs: () => peers.gatewaySilentMs(),
@@ -189,6 +193,7 @@ export class KernelReplica implements Replica, GroupMachine {
           { table, saving: this.#backlog, whyOff: table.whyNoHistory, usesGpus, ensure },
           command,
         ),
+      prepareUndo: () => this.#prepareUndo(),
       make: (first, events) =>
         makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, {
           ...events,
@@ -239,6 +244,18 @@ export class KernelReplica implements Replica, GroupMachine {
 
   get #isCellInProcess(): boolean {
     return isCellInProcess(this.#supervisor.state);
+  }
+
+  get #isSaved(): boolean {
+    return !this.#changes.isAhead && lagOf(this.#log) === '';
+  }
+
+  async #prepareUndo(): Promise<void> {
+    const cell = this.#cell;
+    const warning = await prepareUndo({ table: this.#table, saving: this.#backlog }, this.#isSaved);
+    if (cell === undefined || cell !== this.#cell || cell.start.cell === this.#lastWarned) return;
+    if (warning !== '') this.#lastWarned = cell.start.cell;
+    this.#say(warning);
   }
 
   #hear(event: ProcessEvent): void {
@@ -403,7 +420,8 @@ export class KernelReplica implements Replica, GroupMachine {
     if (hasRun && this.#process.wantsVerification) this.#verifier.request();
     const ranIn = hasRun ? this.#process.generation : undefined;
     if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0, ranIn);
-    if (isCommitted && hasRun) this.#backlog.afterCell(entry.timings);
+    if (isCommitted && hasRun)
+      this.#backlog.afterCell(entry.timings, isFromGuest(this.#cell!.submit));
     if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
     if (isCommitted && entry.command?.is === 'undo') {
       if (entry.command.replacesProcesses) this.#supervisor.send({ kind: 'outdated' });

@@ -55,6 +55,8 @@ export interface CommandResult {
   readonly needsForce?: string;
   readonly change: HistoryChange;
   readonly delta?: Delta;
+  /** See `GuestReply`. */
+  readonly undoneTo?: number;
 }
 
 /**

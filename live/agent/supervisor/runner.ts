@@ -35,6 +35,7 @@ export interface SupervisorDependencies extends ProcessDependencies {
   /** Creates a runtime without starting it. */
   make(mayUsePrewarmed: boolean, events: KernelEvents): KernelRuntime;
   readonly runCommand: TaskParts['runCommand'];
+  readonly prepareUndo: TaskParts['prepareUndo'];
   conclude(start: StartEntry, outcome: Outcome): void;
   /** Called after each step of the state machine. Tests use it to check the invariants. */
   readonly afterStep?: ((context: Context) => void) | undefined;
@@ -131,6 +132,8 @@ export class Supervisor {
     const { cell } = this.state;
     if (cell?.phase.is !== 'preparing' || this.#deps.now() - cell.acceptedAt < SLOW_HANDOVER_MS)
       return '';
+    if (this.state.task?.to === 'prepare-undo')
+      return 'earlier cells are being saved, so that it can be undone';
     if (this.state.task?.to === 'restore') return 'its GPU memory is coming back from RAM';
     return this.#deps.devices.awaitsOthers() ? 'idle notebooks are making room on its GPU' : '';
   }
@@ -277,8 +280,8 @@ export class Supervisor {
   }
 
   #perform(task: Task): void {
-    const { kernel, log, devices, limits, saving, runCommand } = this.#deps;
-    const { process } = this;
+    const { kernel, log, devices, limits, saving, runCommand, prepareUndo } = this.#deps;
+    const parts = { process: this.process, devices, limits, runCommand, prepareUndo };
     const failed = (err: unknown): void => {
       if (task !== this.state.task) return;
       log.warn({ kernel, task: task.to, err }, 'an operation on a kernel process failed');
@@ -286,8 +289,8 @@ export class Supervisor {
     };
     const work =
       task.to === 'run'
-        ? process.use((runtime) => this.#run(runtime, task, task.cell!)).catch(failed)
-        : performTask({ process, devices, limits, saving: saving(), runCommand }, task).then(
+        ? this.process.use((runtime) => this.#run(runtime, task, task.cell!)).catch(failed)
+        : performTask({ ...parts, saving: saving() }, task).then(
             (result) => this.send({ kind: 'task-ended', task, result }),
             failed,
           );

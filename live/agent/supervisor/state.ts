@@ -122,6 +122,8 @@ export interface Preparing {
   retryAt: number;
   replacements: number;
   isProbed: boolean;
+  /** Whether the earlier cells must still be saved, so that this one can be undone. */
+  awaitsSave: boolean;
   /** A new process was tried for the GPUs that the cell is about to ask for. */
   isRenewed: boolean;
   /** The cell uses variables on the process's GPUs without leasing them. */
@@ -151,6 +153,8 @@ export type SuspensionRequest =
 export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'load' }
   | { readonly to: 'command'; readonly command: HistoryCommand }
+  /** Saves the earlier cells before a cell whose client makes no pauses for that. */
+  | { readonly to: 'prepare-undo' }
   /** Asks how many GPUs this code needs; see `KernelCuda.needs`. */
   | { readonly to: 'count'; readonly code: string; readonly onDemand: boolean }
   /** Asks whether a cell without GPUs is blocked in a CUDA call of its parked process. */

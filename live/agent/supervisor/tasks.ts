@@ -22,6 +22,7 @@ export interface TaskParts {
   readonly saving: Saving;
   readonly limits: SupervisorLimits;
   runCommand(command: HistoryCommand): Promise<CommandResult>;
+  prepareUndo(): Promise<void>;
 }
 
 /**
@@ -43,6 +44,9 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
       break;
     case 'command':
       return { is: 'commanded', result: await parts.runCommand(task.command) };
+    case 'prepare-undo':
+      await parts.prepareUndo();
+      break;
     case 'count': {
       const need = await process.use(async ({ cards }) => cards?.needs(task.code, task.onDemand));
       return { is: 'counted', ...(need ?? (task.onDemand ? UNCHECKED : NO_NEED)) };

@@ -9,6 +9,7 @@ import { planUndo } from './plan.ts';
 import {
   findTarget,
   gapsOf,
+  lastCellIn,
   listText,
   sizeText,
   type Target,
@@ -132,7 +133,8 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
     return { ...answer(lines.join('\n')), isRefused: true, needsForce };
   }
   const change = { is: 'undo', replacesProcesses: plan.replacesProcesses } as const;
-  return { text: undoneText(log, target, plan, isFinal), change, delta: plan.delta };
+  const text = undoneText(log, target, plan, isFinal);
+  return { text, change, delta: plan.delta, undoneTo: lastCellIn(target) };
 }
 
 /**

@@ -6,6 +6,7 @@ import {
   currentTarget,
   findTarget,
   gapsOf,
+  lastCellIn,
   listText,
   loadedCondition,
   writtenFiles,
@@ -39,5 +40,6 @@ export function forkedState(log: KernelLog, { at, force }: ForkSource): ForkedSt
       : []),
   ];
   const delta = { units, dropped: [], ...loadedCondition(target.condition) };
-  return { delta, count: Math.max(log.count, target.count), when: target.when, notes };
+  const count = Math.max(log.count, target.count);
+  return { delta, count, when: target.when, lastCell: lastCellIn(target), notes };
 }

@@ -4,13 +4,15 @@ import type { Unit, Unreplicated } from '../../log/entries.ts';
 import type { PastState } from '../../log/history.ts';
 import type { Condition } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { graphHolders, lagOf, pinsOf } from '../../log/pins.ts';
+import { firstLagging, graphHolders, lagOf, pinsOf } from '../../log/pins.ts';
 
 /** A state of a kernel's variables that an undo restores, or that a fork starts from. */
 export interface Target {
   /** Completes "the variables as they were …", for example with "after [12]". */
   readonly when: string;
   readonly count: number;
+  /** Whether this is a named state whose count is from before the kernel's last restart. */
+  readonly isBeforeRestart?: boolean;
   readonly units: ReadonlyMap<string, Unit>;
   readonly condition: Condition;
 }
@@ -28,9 +30,16 @@ function after(count: number): string {
 }
 
 function pastTarget({ history }: KernelLog, state: PastState): Target {
-  const { name, count } = state.label;
+  const { name, count, last } = state.label;
   const when = name === undefined ? after(count) : `at "%keep ${name}"`;
-  return { when, count, units: history.tableOf(state), condition: state.condition };
+  const { condition } = state;
+  return { when, count, isBeforeRestart: last < 0, units: history.tableOf(state), condition };
+}
+
+/** The execution count of the last cell since the kernel's restart whose changes a state has. */
+export function lastCellIn({ count, condition, isBeforeRestart }: Target): number {
+  if (isBeforeRestart) return 0;
+  return (firstLagging(condition) ?? count + 1) - 1;
 }
 
 /** Finds a state by a cell's number or by its name. @throws NbosError request-refused */
@@ -60,7 +69,7 @@ export function targetBefore(log: KernelLog, cellId: string): Target {
 
 /**
  * If the target state lacks the changes of unsaved cells, returns a sentence that names the nearest
- * earlier complete state. Otherwise returns ''.
+ * earlier complete state, unless that is the empty one. Otherwise returns ''.
  */
 export function wholeStateBefore({ history }: KernelLog, target: Target): string {
   if (lagOf(target.condition) === '') return '';
@@ -68,7 +77,7 @@ export function wholeStateBefore({ history }: KernelLog, target: Target): string
     ({ label, condition }) =>
       label.last >= 0 && label.count < target.count && lagOf(condition) === '',
   )?.label.count;
-  if (count === undefined) return '';
+  if (count === undefined || count === 0) return '';
   return `The last whole state before it is the one ${after(count)}: %undo ${count}`;
 }
 

@@ -53,7 +53,8 @@ export async function forkKernel(
       when: state.when,
     });
     await kernels.giveToNotebook(fork, user, source.meta.sessionType);
-    return { kernel: fork.id, path, when: state.when, notes: state.notes };
+    const { when, lastCell, notes } = state;
+    return { kernel: fork.id, path, when, lastCell, notes };
   } catch (error) {
     await kernels.remove(fork.id, true);
     throw error;

@@ -5,6 +5,7 @@ import {
   vectorForGpus,
   ZERO,
 } from '../../../core/state/resources.ts';
+import { isFromGuest } from '../../jupyter/guest.ts';
 import { BUFFER_BYTES, type JupyterMessage } from '../../jupyter/message.ts';
 import type { KernelMeta, SubmitEntry } from '../../log/entries.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
@@ -116,7 +117,7 @@ export function isInteractive(submit: SubmitEntry): boolean {
 
 /** Whether a notebook shows the cell. A guest, such as `nbos exec`, fetches its outputs itself. */
 export function isInNotebook(submit: SubmitEntry): boolean {
-  return isInteractive(submit) && isCounted(submit) && !('guest' in nbosOf(parse(submit.metadata)));
+  return isInteractive(submit) && isCounted(submit) && !isFromGuest(submit);
 }
 
 function nbosOf({ nbos }: { nbos?: unknown }): object {

@@ -35,19 +35,19 @@ function write(text: string): void {
   writeFileSync(file, JSON.stringify({ nbformat: 4, nbformat_minor: 5, metadata: {}, cells }));
 }
 
-testWithPart(test, missing, 'a notebook is trusted after a change when it was before', () => {
+testWithPart(test, missing, 'a notebook is trusted after a change when it was before', async () => {
   write('of a stranger');
-  assert.ok(keepingTrust(file, () => write('changed')));
+  assert.ok(await keepingTrust(file, async () => write('changed')));
   assert.not(isTrusted());
   python(`sign.NotebookNotary().sign(read(${JSON.stringify(file)}, 4))`);
   assert.ok(isTrusted());
-  assert.ok(keepingTrust(file, () => write('changed again')));
+  assert.ok(await keepingTrust(file, async () => write('changed again')));
   assert.ok(isTrusted());
 });
 
-test('without Jupyter nobody knows', () => {
+test('without Jupyter nobody knows', async () => {
   let changes = 0;
-  assert.not(keepingTrust(join(folder, 'none.ipynb'), () => changes++));
+  assert.not(await keepingTrust(join(folder, 'none.ipynb'), async () => void changes++));
   assert.is(changes, 1);
 });
 

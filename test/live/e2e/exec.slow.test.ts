@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,6 +7,8 @@ import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { MAX_PART_CHARS } from '../../../cli/live/exec/shortened-text.ts';
+import { type NotebookCell, sourceOf } from '../../../cli/live/inspect/notebook-text.ts';
+import { outputsText } from '../../../cli/live/inspect/outputs-text.ts';
 import type { CellRecord } from '../../../live/api/admin-types.ts';
 import { PROGRAM } from '../../program.ts';
 import { testWithPart } from '../../skip.ts';
@@ -19,10 +22,22 @@ const workspace = join(top, 'workspace');
 const laptop = join(top, 'laptop');
 let system: System;
 
+const NOTEBOOK = { metadata: {}, nbformat: 4, nbformat_minor: 5 };
+
 test.before(async () => {
   if (missingKernel) return;
   for (const folder of [workspace, join(workspace, 'other'), laptop]) mkdirSync(folder);
-  const flags = ['--hosts', '1', '--trust-users', '--workspace', workspace];
+  const flags = [
+    '--hosts',
+    '1',
+    '--policy',
+    'auto',
+    '--trust-users',
+    '--workspace',
+    workspace,
+    '--set',
+    'undoMb=400',
+  ];
   system = await System.up([...flags, ...LONG_HOST_TIMEOUT]);
 });
 
@@ -233,5 +248,145 @@ testWithPart(
     assert.match(stderr, 'ServerStopped: The cell was interrupted');
   },
 );
+
+const check = (name: string, body: () => Promise<void>) =>
+  testWithPart(test, missingKernel, name, body);
+const cellsIn = (name: string): NotebookCell[] =>
+  JSON.parse(readFileSync(join(workspace, name), 'utf8')).cells;
+const sourcesIn = (name: string): string[] => cellsIn(name).map(sourceOf);
+const shownIn = (name: string): string[] =>
+  cellsIn(name).map(({ outputs = [] }) => outputsText(outputs).trim().split('\n').at(-1)!);
+
+function writeNotebook(name: string, sources: readonly string[]): void {
+  const cells = sources.map((source) => ({
+    id: createHash('sha1').update(source).digest('hex'),
+    metadata: {},
+    source,
+    ...(source.startsWith('#')
+      ? { cell_type: 'markdown' }
+      : { cell_type: 'code', outputs: [], execution_count: null }),
+  }));
+  writeFileSync(join(workspace, name), JSON.stringify({ cells, ...NOTEBOOK }, null, 1));
+}
+
+check('a cell right after a large one can be undone, or is told that it cannot', async () => {
+  const run = (code: string) => nbos(['exec', 'large.ipynb', '--create', code]);
+  // Both cells are queued at once, so that no pause lies between them.
+  const gate = gateIn(top);
+  const large = `${gate.waits}\ndata = bytearray(300 * 2**20)`;
+  for (const code of [large, 'data = data[:5]'])
+    await works(['exec', 'large.ipynb', '--create', code, '--detach']);
+  gate.open();
+  assert.match((await run('%undo')).stdout, 'Restored: data');
+  const size = await run('len(data) >> 20');
+  assert.equal([size.stdout, size.stderr.includes('undone')], ['300\n', false]);
+  await run('more = bytearray(b"a") * (150 * 2**20)');
+  const warned = await run('import sys; print("ran", file=sys.stderr)');
+  assert.match(warned.stderr, /NotebookOS: the variables take 450 MB.*400 MB.*%keep.*\nran\n$/);
+  await run('%keep all');
+  assert.not.match((await run('pass')).stderr, 'undone');
+  await works(['shutdown', 'large.ipynb', '--delete']);
+});
+
+check('exit() ends only the cell, and a script that fails fails the command', async () => {
+  const run = (code: string, ...flags: string[]) =>
+    nbos(['exec', 'exit.ipynb', '--create', code, ...flags]);
+  const left = await run('x = 1\ntry: exit()\nexcept Exception: pass\nx = 2', '--append');
+  assert.is(left.status, 0);
+  assert.match(left.stderr, /^NotebookOS: exit\(\) has ended the cell.*\n.*not added.*\n$/);
+  assert.equal(sourcesIn('exit.ipynb'), []);
+  const failed = await run('x += 2; quit(3); x = 0');
+  assert.equal([failed.status, /SystemExit: 3/.test(failed.stderr)], [1, true]);
+  await run('%undo');
+  assert.is((await run('x')).stdout, '1\n');
+  writeFileSync(join(workspace, 'train.py'), 'raise ValueError("the shapes differ")\n');
+  const script = await run('%run train.py', '--json');
+  const { state, error, id } = JSON.parse(script.stdout);
+  assert.equal([script.status, state, error.name], [1, 'error', 'ValueError']);
+  assert.is((await nbos(['logs', 'exit.ipynb', '--id', id])).status, 1);
+});
+
+check('a progress bar is folded, and hides no warning', async () => {
+  const code = `import sys
+for step in range(1000):
+    sys.stderr.write(f"\\r{step:30}/999")
+    if step == 500: print("\\nthe loss is nan", file=sys.stderr, flush=True)`;
+  const { stderr } = await nbos(['exec', 'exit.ipynb', code]);
+  assert.match(stderr, /^ +500\/999\nthe loss is nan\n +999\/999$/);
+});
+
+check('--cells writes outputs, stops at a failure, and is undone cell by cell', async () => {
+  const name = 'cells.ipynb';
+  writeNotebook(name, ['# Title', 'n = 1; n', 'n += 1; print(n)', 'n / 0', 'n = 9']);
+  const all = await nbos(['exec', name, '--cells', 'all']);
+  assert.equal([all.status, all.stdout], [1, '1\n2\n']);
+  assert.match(all.stderr, /cell 4 of cells.ipynb has failed. Not run: --cells 5\n$/);
+  assert.equal(shownIn(name).slice(0, 3), ['', '1', '2']);
+  assert.match(shownIn(name)[3]!, 'ZeroDivisionError');
+  assert.equal(cellsIn(name)[4]!.execution_count, null);
+  await works(['exec', name, '%undo 1']);
+  assert.is(await works(['exec', name, 'n']), '1\n');
+  assert.is(cellsIn(name).length, 5, 'only appended cells are removed');
+  const { cells } = JSON.parse(await works(['exec', name, '--cells', '3,5-', '--json']));
+  assert.equal(
+    cells.map(({ cell, state }: Record<string, unknown>) => `${cell} ${state}`),
+    ['3 ok', '5 ok'],
+  );
+  for (const words of [['0'], ['4-3'], ['2-6'], ['all', 'n'], ['all', '--append']])
+    assert.match((await nbos(['exec', name, '--cells', ...words])).stderr, /^usage: /);
+});
+
+check('a save in JupyterLab during a cell is kept, also if the command has left', async () => {
+  const name = 'saved.ipynb';
+  const [first, second] = [gateIn(top), gateIn(top)];
+  const slow = `print('begun')\n${first.waits}\nprint('done')`;
+  writeNotebook(name, [slow]);
+  const running = start(['exec', name, '--cells', 'all']);
+  await running.shows('begun');
+  writeNotebook(name, ['# New', slow, 'mine = 1']);
+  first.open();
+  assert.is((await running.ended).status, 0);
+  assert.equal(shownIn(name), ['', 'done', '']);
+  const late = `${second.waits}\nprint('late')`;
+  const { id } = JSON.parse(await works(['exec', name, '--append', late, '--detach', '--json']));
+  writeNotebook(name, ['# Newer']);
+  second.open();
+  await works(['logs', name, '--id', id, '--follow']);
+  assert.equal(
+    [sourcesIn(name), shownIn(name)],
+    [
+      ['# Newer', late],
+      ['', 'late'],
+    ],
+  );
+});
+
+for (const name of ['log.ipynb', 'server:far-log.ipynb'])
+  check(`--append keeps ${name} in step with undos and forks`, async () => {
+    const file = name.replace('server:', '');
+    const run = (code: string) => nbos(['exec', name, '--create', code]);
+    const append = (code: string) => nbos(['exec', name, '--create', '--append', code]);
+    await append('data = [1, 2, 3]');
+    await run('%undo');
+    assert.equal(sourcesIn(file), []);
+    await run('%undo');
+    assert.match((await append('%keep start')).stderr, 'is not added');
+    await append('data.clear()');
+    assert.match((await append('data[0]')).stderr, 'has failed, so it is not added');
+    assert.equal(sourcesIn(file), ['data = [1, 2, 3]', 'data.clear()']);
+    assert.match((await run('%undo start')).stderr, 'removed 1 appended cell');
+    await run('len(data)');
+    await Promise.all([append('sum(data)'), append('sum(data)')]);
+    assert.equal(shownIn(file), ['', '6', '6']);
+    await works(['fork', name, '--to', `fork-${file}`, '--at', '5']);
+    assert.equal(sourcesIn(`fork-${file}`), ['data = [1, 2, 3]', 'data.clear()']);
+    const path = join(workspace, file);
+    writeFileSync(path, readFileSync(path, 'utf8').replace('sum(data)', 'max(data)'));
+    assert.match((await run('%undo start')).stderr, 'keeps 1 undone cell');
+    const { kernel } = JSON.parse(await works(['exec', name, 'pass', '--json']));
+    await system.json(`/api/kernels/${kernel}/restart`, { method: 'POST' });
+    for (const code of ['other = 1', '%undo 0']) assert.is((await run(code)).status, 0);
+    assert.equal(sourcesIn(file), ['data = [1, 2, 3]', 'max(data)'], 'cells before a restart stay');
+  });
 
 test.run();

@@ -30,8 +30,8 @@ export function requestOf(
   const { code, silent } = content;
   const announced = mayAnnounce && typeof code === 'string' && !silent;
   // A client that names no cell, such as `nbos exec`, asks for notes in this field.
-  const { notices } = Object(metadata['nbos']);
-  if (nbos !== undefined) metadata['nbos'] = { announced, notices, ...nbos };
+  const { notices, guest } = Object(metadata['nbos']);
+  if (nbos !== undefined) metadata['nbos'] = { announced, notices, guest, ...nbos };
   // The gateway queues cells and handles stop_on_error itself. The kernel would abort any request
   // that arrives just after an error, whoever sent it.
   content['stop_on_error'] = false;

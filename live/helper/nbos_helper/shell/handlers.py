@@ -32,6 +32,7 @@ from ..gpu.cards import CARDS, guard_environment
 from ..gpu.children import add_startup_folder, offer_room
 from ..gpu.second_gpu import SecondGpu
 from .container_limits import ContainerLimits
+from .guest_exit import end_only_cell_at_exit, without_exit_error
 from .interrupts import defer_interrupts, run_interruptibly
 from .lifetime import end_with_agent, volunteer_for_oom_killer
 from .magics import add_magics, code_without_hints
@@ -291,6 +292,7 @@ def wrap_do_execute(original):
             reply = await finished(original(*args, **kwargs))
         else:
             reply = await run_interruptibly(lambda: take_over() or original(*args, **kwargs))
+            reply = without_exit_error(reply)
         Changes.is_put_off = True
         if is_recorded:
             Changes.is_due |= any(mark in code for mark in '(.@')
@@ -402,6 +404,7 @@ def install():
     with contextlib.suppress(AttributeError):
         kernel.debugger.kernel_modules.append('**/nbos_helper/**')
     defer_interrupts(kernel)
+    end_only_cell_at_exit()
     keep_all_output(kernel)
     close_outputs_last(kernel)
     leave_out_huge_output(kernel)

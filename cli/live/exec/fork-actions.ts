@@ -3,8 +3,17 @@ import { copyFile, rm } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join, resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import { type Arguments, demandedText, isSet, printResult, textOf } from '../../arguments.ts';
-import { connectToKernel } from './inspect-actions.ts';
+import {
+  type Arguments,
+  demandedText,
+  isSet,
+  printNote,
+  printResult,
+  textOf,
+} from '../../arguments.ts';
+import { connectToKernel } from '../inspect/inspect-actions.ts';
+import { REMOTE } from './named-notebook.ts';
+import { NotebookWriter } from './notebook-writer.ts';
 
 /** Deletes the copied notebook file; called when forking the kernel fails. */
 type Discard = () => Promise<unknown>;
@@ -32,6 +41,9 @@ export async function forkNotebook(given: Arguments): Promise<void> {
       `--to ${to}: expected an .ipynb file in the directory of ${from}`,
       'A fork keeps the working directory, because its variables may hold relative paths.',
     );
+  const writer = new NotebookWriter(client, kernel.id, undefined, (text) => printNote(given, text));
+  // The copy needs the appended cells that have ended since their command left.
+  await writer.update();
   const copy = join(dirname(from), name);
   const discard = await (local ? copyHere(from, copy) : copyInWorkspace(client, from, copy));
   const at = textOf(given, 'at');
@@ -40,6 +52,8 @@ export async function forkNotebook(given: Arguments): Promise<void> {
     await discard().catch(() => undefined);
     throw error;
   });
+  if (answer.lastCell !== undefined)
+    await writer.adjustFork(local ? copy : REMOTE + copy, answer.lastCell);
   const done = `${copy}: open it to get a kernel with the variables as they were ${answer.when}`;
   printResult(given, [done, ...answer.notes].join('\n'), answer);
 }

@@ -1,0 +1,129 @@
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import { runningFolder } from '../../../live/client/running.ts';
+import { unwritable, writeWholeFile } from '../../../traces/files/output.ts';
+import type { NotebookCell } from '../inspect/notebook-text.ts';
+
+/** What `nbos exec` remembers, between its commands, about one kernel's cells for a notebook. */
+export interface Journal {
+  v: 1;
+  /** as from `fullName` */
+  notebook: string;
+  /** The kernel's restarts at its latest reply. Execution counts begin anew with each. */
+  restarts?: number | undefined;
+  /** cells that were sent, and whose results are not in the notebook yet */
+  sent: SentEntry[];
+  appended: AppendedEntry[];
+  /** each undo's own execution count, and the count that it returned to */
+  undos: { count: number; to: number }[];
+}
+
+export interface SentEntry {
+  /** the id of the request, and of the cell that is appended for it */
+  id: string;
+  code: string;
+  sentAt: number;
+  /** For `--cells`: the cell's index and id in the notebook. Undefined for `--append`. */
+  place?: { at: number; id?: string | undefined } | undefined;
+}
+
+export interface AppendedEntry {
+  id: string;
+  code: string;
+  count: number;
+  restarts?: number | undefined;
+  /** The whole cell while it is not in the notebook, from where a later undo can bring it back. */
+  outside?: NotebookCell | undefined;
+}
+
+const MAX_ENTRIES = 1_000;
+/** Longer than the undo history of an unused kernel lasts. */
+const MAX_AGE_MS = 90 * 86_400_000;
+const MAX_LOCK_MS = 150_000;
+const LOCK_POLL_MS = 20;
+
+function journalPath(kernel: string): string {
+  return join(dirname(runningFolder()), 'cells', `${encodeURIComponent(kernel)}.json`);
+}
+
+export function hasJournal(kernel: string): boolean {
+  return existsSync(journalPath(kernel));
+}
+
+/**
+ * Lets `use` change a kernel's journal, and stores the journal even if `use` fails. Commands take
+ * turns, so they also do not overwrite each other's changes to the notebook.
+ * @throws NbosError file-unwritable, file-corrupt, data-locked
+ */
+export async function withJournal(
+  kernel: string,
+  use: (journal: Journal) => Promise<void> | void,
+): Promise<void> {
+  const path = journalPath(kernel);
+  const unlock = await lock(`${path}.lock`);
+  try {
+    const journal = readJournal(path);
+    try {
+      await use(journal);
+    } finally {
+      for (const list of [journal.sent, journal.appended, journal.undos])
+        list.splice(0, list.length - MAX_ENTRIES);
+      writeWholeFile(path, JSON.stringify(journal));
+    }
+  } finally {
+    await unlock();
+  }
+}
+
+function readJournal(path: string): Journal {
+  if (!existsSync(path)) {
+    removeOld(dirname(path));
+    return { v: 1, notebook: '', sent: [], appended: [], undos: [] };
+  }
+  try {
+    const journal = JSON.parse(readFileSync(path, 'utf8')) as Journal;
+    if (journal.v === 1) return journal;
+  } catch {
+    // The error below also covers a newer format.
+  }
+  const hint = 'Delete it. An undo then leaves the cells that were appended so far.';
+  throw new NbosError('file-corrupt', `${path} is no list of appended cells of version 1`, hint);
+}
+
+function removeOld(folder: string): void {
+  for (const name of readdirSync(folder).filter((each) => each.endsWith('.json'))) {
+    const path = join(folder, name);
+    const changedMs = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? Date.now();
+    if (Date.now() - changedMs < MAX_AGE_MS) continue;
+    for (const each of [path, `${path}.lock`]) rmSync(each, { recursive: true, force: true });
+  }
+}
+
+/** An empty LevelDB provides a lock that is released however the command ends. */
+async function lock(folder: string): Promise<() => Promise<void>> {
+  const { ClassicLevel } = await import('classic-level');
+  for (const deadline = performance.now() + MAX_LOCK_MS; performance.now() < deadline; ) {
+    try {
+      mkdirSync(dirname(folder), { recursive: true, mode: 0o700 });
+      const level = new ClassicLevel(folder);
+      await level.open();
+      return () => level.close();
+    } catch (error) {
+      const { cause = error } = error as { cause?: unknown };
+      if ((cause as NodeJS.ErrnoException).code !== 'LEVEL_LOCKED') throw unwritable(folder, cause);
+    }
+    await sleep(LOCK_POLL_MS);
+  }
+  const message = `another nbos command has been changing this notebook for ${MAX_LOCK_MS / 1000} s`;
+  throw new NbosError('data-locked', message, 'End that command.');
+}
+
+/** Whether the cell with this execution count has a part in the variables as they are after `now`. */
+export function isInEffect({ undos }: Pick<Journal, 'undos'>, count: number, now: number): boolean {
+  let last = now;
+  for (const undo of undos.toSorted((a, b) => b.count - a.count))
+    if (count < undo.count && undo.count <= last) last = undo.to;
+  return count <= last;
+}

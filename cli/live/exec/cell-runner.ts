@@ -1,0 +1,98 @@
+import { NbosError } from '../../../core/errors.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { historyCommandOf } from '../../../live/log/history-command.ts';
+import { type Arguments, isSet, numberOf } from '../../arguments.ts';
+import { isUnfinished } from '../inspect/kept-outputs.ts';
+import { hasJournal } from './cell-journal.ts';
+import type { CellPrinter } from './cell-printer.ts';
+import type { ChosenCell } from './chosen-cells.ts';
+import type { NotebookWriter } from './notebook-writer.ts';
+import { type Outcome, SentCell } from './sent-cell.ts';
+
+const KERNEL_ID_CHARS = 8;
+/** Node's timers fire at once for longer times. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
+export type Result = Outcome & { id: string };
+
+interface RunnerParts {
+  given: Arguments;
+  client: AdminClient;
+  kernel: string;
+  printer: CellPrinter;
+  writer: NotebookWriter;
+  /** whether the cells' results go into the notebook */
+  writes: boolean;
+}
+
+/** Runs the cells of one `nbos exec`, under that command's signals and time limit. */
+export class CellRunner {
+  isInterrupted = false;
+  readonly #parts: RunnerParts;
+  readonly #leaving: Promise<unknown>;
+  #current: SentCell | undefined;
+
+  constructor(parts: RunnerParts) {
+    const { given, printer } = parts;
+    this.#parts = parts;
+    // After the first Ctrl-C no listener is left, so a second one ends this command.
+    process.once('SIGINT', () => {
+      this.isInterrupted = true;
+      this.#current
+        ?.interrupt()
+        .catch((error: Error) => printer.note(`not interrupted: ${error.message}`));
+    });
+    const waitMs = isSet(given, 'detach') ? 0 : numberOf(given, 'wait');
+    this.#leaving = new Promise((resolve) => {
+      // A program that limits the time of its commands must not end a training by that.
+      process.once('SIGTERM', resolve);
+      if (waitMs !== undefined) setTimeout(resolve, Math.min(waitMs, MAX_TIMER_MS)).unref();
+    });
+  }
+
+  async run({ code, place }: ChosenCell, id: string): Promise<Result> {
+    const { client, kernel, printer, writer, writes } = this.#parts;
+    const command = historyCommandOf(code)?.name;
+    const isAppended = writes && place === undefined && command === undefined;
+    this.#current = new SentCell(client, kernel, id, printer);
+    if (isAppended || place !== undefined) await writer.expect({ id, code, place });
+    const cellId = isAppended ? id : place?.id;
+    const outcome = await this.#current.run(code, cellId, this.#leaving).catch((error: unknown) => {
+      printer.close();
+      if (!(error instanceof NbosError) || error.code !== 'gateway-unreachable') throw error;
+      const hint = `The cell may still run, so do not send it again. When the server is back: ${logsCommand(kernel, id)}`;
+      throw new NbosError(error.code, error.message, hint);
+    });
+    const result = resultOf(id, outcome, printer);
+    if (result.hasExited) printer.note('exit() has ended the cell. The variables are kept.');
+    if (writes && !isAppended && place === undefined)
+      printer.note(`%${command} is not added to the notebook, because plain Jupyter lacks it.`);
+    if (writes && isUnfinished(result))
+      printer.note(
+        'the next nbos exec or nbos logs --id after its end writes the cell to the file.',
+      );
+    const isUnseenUndo = command === 'undo' && result.state !== 'error' && !result.guest;
+    if (isUnseenUndo && hasJournal(kernel))
+      printer.note(
+        'the result of this undo is not known here, so appended cells stay in the file.',
+      );
+    await writer.update(result).catch((error: unknown) => {
+      if (!(error instanceof NbosError)) throw error;
+      const hint = 'Do not send the cell again. The next nbos exec tries to write the file again.';
+      if (!writes) return printer.note(`the notebook is not up to date: ${error.message}.`);
+      printer.close();
+      throw new NbosError(error.code, `the cell was sent, but ${error.message}`, hint);
+    });
+    return result;
+  }
+}
+
+/** A cell that shows an error has failed, although IPython reports success, as after `%run`. */
+export function resultOf(id: string, outcome: Outcome, printer: CellPrinter): Result {
+  const hasFailed = outcome.state === 'ok' && printer.hasError;
+  return { ...outcome, id, ...(hasFailed && { state: 'error' }) };
+}
+
+export function logsCommand(kernel: string, id: string): string {
+  return `nbos logs ${kernel.slice(0, KERNEL_ID_CHARS)} --id ${id} --follow`;
+}

@@ -1,0 +1,210 @@
+import { counted } from '../../../core/text.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
+import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
+import { isUnfinished } from '../inspect/kept-outputs.ts';
+import type { NotebookFile } from '../inspect/notebook-file.ts';
+import { codeCell, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
+import { textOf } from '../inspect/outputs-text.ts';
+import {
+  type AppendedEntry,
+  hasJournal,
+  isInEffect,
+  type Journal,
+  type SentEntry,
+  withJournal,
+} from './cell-journal.ts';
+import { fullName, namedNotebook } from './named-notebook.ts';
+import type { Outcome } from './sent-cell.ts';
+
+/** After this time, a cell that the gateway does not list will not arrive there any more. */
+const MAX_ARRIVAL_MS = 60_000;
+/** Our notes to the user begin so. They are about one run, and are no output of the notebook. */
+const NOTE_LINES = /^NotebookOS: .*\n?/gm;
+
+type OwnCell = Outcome & { id: string };
+
+/**
+ * Writes the results of `--cells` and `--append` into a notebook, and keeps the appended cells in
+ * step with undos. A cell is noted before it is sent, so that a later command can write its result
+ * if this one has left by then.
+ */
+export class NotebookWriter {
+  readonly #client: AdminClient;
+  readonly #kernel: string;
+  readonly #name: string | undefined;
+  readonly #note: (text: string) => void;
+
+  /** Without a `name`, the notebook is the one that the last command named. */
+  constructor(
+    client: AdminClient,
+    kernel: string,
+    name: string | undefined,
+    onNote: (text: string) => void,
+  ) {
+    this.#client = client;
+    this.#kernel = kernel;
+    this.#name = name;
+    this.#note = onNote;
+  }
+
+  expect(cell: Omit<SentEntry, 'sentAt'>): Promise<void> {
+    return withJournal(this.#kernel, (journal) => {
+      journal.notebook = fullName(this.#name!);
+      journal.sent.push({ ...cell, sentAt: Date.now() });
+    });
+  }
+
+  /** Writes what has ended since the last command. `own` is the cell that this command has run. */
+  async update(own?: OwnCell): Promise<void> {
+    if (!hasJournal(this.#kernel)) return;
+    await withJournal(this.#kernel, async (journal) => {
+      if (this.#name !== undefined) journal.notebook = fullName(this.#name);
+      const file = namedNotebook(this.#client, this.#name ?? journal.notebook, this.#note);
+      const { restarts = journal.restarts, undoneTo } = own?.guest ?? {};
+      const before = journal.restarts ?? restarts;
+      if (restarts !== before) journal.undos = [];
+      journal.restarts = restarts;
+      for (const entry of journal.appended) entry.restarts ??= before;
+      if (undoneTo !== undefined) journal.undos.push({ count: own!.count, to: undoneTo });
+      // Cells from before a restart are the user's to keep or delete.
+      const isRecent = (entry: AppendedEntry): boolean => entry.restarts === restarts;
+      journal.appended = journal.appended.filter(isRecent);
+      await this.#takeResults(journal, file, own, before);
+      await this.#followUndos(journal, file, undoneTo !== undefined);
+      journal.appended = journal.appended.filter(isRecent);
+    });
+  }
+
+  /** Gives a fork's copy of the notebook the appended cells of the state that was forked. */
+  async adjustFork(copy: string, lastCell: number): Promise<void> {
+    if (!hasJournal(this.#kernel)) return;
+    await withJournal(this.#kernel, async (journal) => {
+      const file = namedNotebook(this.#client, copy, this.#note);
+      if (journal.appended.length > 0)
+        await file.change((notebook) => arrange(notebook, journal, lastCell));
+    });
+  }
+
+  async #takeResults(
+    journal: Journal,
+    file: NotebookFile,
+    own: OwnCell | undefined,
+    restartsOfOthers: number | undefined,
+  ): Promise<void> {
+    const records = journal.sent.length > 0 ? await this.#client.cells(this.#kernel) : [];
+    for (const sent of [...journal.sent]) {
+      const { id, code, place } = sent;
+      const isOwn = id === own?.id;
+      const record = records.find(({ msgId }) => msgId === id);
+      if (record ? isUnfinished(record) : !isOwn && Date.now() - sent.sentAt < MAX_ARRIVAL_MS)
+        continue;
+      const kept = record ? await this.#client.outputs(this.#kernel, id) : [];
+      const outputs = withoutNotes(kept as readonly NotebookOutput[]);
+      const isOk = record?.state === 'ok' && !outputs.some((each) => each.output_type === 'error');
+      const what = isOwn ? 'the cell' : `the earlier cell ${id}`;
+      if (record === undefined)
+        this.#note(`${what} is not written to ${file.name}: the server has no record of it.`);
+      else if (place !== undefined) {
+        const write = (notebook: NotebookText): boolean => {
+          const at = indexOfSent(notebook, sent);
+          if (at >= 0 && record.count > 0) notebook.setOutputs(at, record.count, outputs);
+          return at >= 0;
+        };
+        if (!(await file.change(write)))
+          this.#note(
+            `cell ${place.at + 1} of ${file.name} has changed since it was sent, so its output is not written.`,
+          );
+      } else if (!isOk) this.#note(`${what} has failed, so it is not added to ${file.name}.`);
+      else if (isOwn && own.hasExited)
+        this.#note(`the cell is not added to ${file.name}, where exit() would end the kernel.`);
+      else {
+        const { count } = record;
+        const restarts = isOwn ? journal.restarts : restartsOfOthers;
+        const outside = codeCell(id, code, count, outputs);
+        journal.appended.push({ id, code, count, restarts, outside });
+      }
+      journal.sent = journal.sent.filter((each) => each !== sent);
+    }
+  }
+
+  async #followUndos(journal: Journal, file: NotebookFile, isUndo: boolean): Promise<void> {
+    const isMisplaced = (entry: AppendedEntry): boolean =>
+      belongs(journal, entry, Infinity) === (entry.outside !== undefined);
+    if (!journal.appended.some(isMisplaced)) return;
+    const { appended, added, removed, edited } = await file.change((notebook) =>
+      arrange(notebook, journal, Infinity),
+    );
+    journal.appended = appended;
+    if (removed > 0) this.#note(`removed ${counted(removed, 'appended cell')} from ${file.name}.`);
+    if (added > 0 && isUndo) this.#note(`put ${counted(added, 'cell')} back into ${file.name}.`);
+    if (edited > 0)
+      this.#note(`${file.name} keeps ${counted(edited, 'undone cell')} that somebody has edited.`);
+  }
+}
+
+function belongs(journal: Journal, { restarts, count }: AppendedEntry, now: number): boolean {
+  return restarts !== journal.restarts || isInEffect(journal, count, now);
+}
+
+/**
+ * Adds and removes appended cells, so that the notebook has those that are in effect after the cell
+ * `now`. Returns the journal's new entries. A cell that somebody has edited or deleted is left so.
+ */
+function arrange(notebook: NotebookText, journal: Journal, now: number) {
+  const result = { appended: [] as AppendedEntry[], added: 0, removed: 0, edited: 0 };
+  for (const entry of journal.appended) {
+    const { outside } = entry;
+    const at = indexOfAppended(notebook, entry);
+    if (belongs(journal, entry, now) === (outside === undefined)) result.appended.push(entry);
+    else if (outside !== undefined) {
+      const later = journal.appended
+        .filter(({ count, restarts }) => restarts === entry.restarts && count > entry.count)
+        .map((each) => indexOfAppended(notebook, each))
+        .filter((index) => index >= 0);
+      // JupyterLab may have saved a version that still has the cell.
+      if (at < 0) notebook.insert(Math.min(notebook.cells.length, ...later), outside);
+      result.appended.push({ ...entry, outside: undefined });
+      result.added += Number(at < 0);
+    } else if (at >= 0 && sourceOf(notebook.cells[at]!) !== entry.code) result.edited++;
+    else if (at >= 0) {
+      result.appended.push({ ...entry, outside: notebook.cells[at]! });
+      notebook.remove(at);
+      result.removed++;
+    }
+  }
+  return result;
+}
+
+function indexOfAppended(notebook: NotebookText, { id, code, count }: AppendedEntry): number {
+  return notebook.cells.findLastIndex((cell) =>
+    notebook.hasCellIds
+      ? cell.id === id
+      : cell.execution_count === count && sourceOf(cell) === code,
+  );
+}
+
+/** The index that a cell has now, or -1 if its code has changed. Without ids, the nearest. */
+function indexOfSent({ cells }: NotebookText, { code, place }: SentEntry): number {
+  const distance = (at: number): number => Math.abs(at - place!.at);
+  const hasId = place!.id !== undefined && cells.some(({ id }) => id !== undefined);
+  const same = [...cells.entries()].flatMap(([at, cell]) =>
+    cell.cell_type === 'code' && sourceOf(cell) === code && (!hasId || cell.id === place!.id)
+      ? at
+      : [],
+  );
+  return same.sort((a, b) => distance(a) - distance(b))[0] ?? -1;
+}
+
+function withoutNotes(outputs: readonly NotebookOutput[]): NotebookOutput[] {
+  return outputs.flatMap((output) => {
+    if (output.output_type === 'stream' && output.name === 'stderr') {
+      const text = output.text.replace(NOTE_LINES, '');
+      return text === '' ? [] : { ...output, text };
+    }
+    if (output.output_type !== 'display_data') return output;
+    const { 'text/plain': plain, ...richer } = output.data;
+    const text = textOf(plain);
+    const isEmpty = text === '' && Object.keys(richer).length === 0;
+    return isEmpty || text.startsWith('NotebookOS') ? [] : output;
+  });
+}

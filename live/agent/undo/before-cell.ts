@@ -1,0 +1,24 @@
+import { Room } from '../../log/history-room.ts';
+import type { CommandDependencies } from './commands.ts';
+import { sizeText } from './target.ts';
+
+/**
+ * Saves the earlier cells that still wait for a pause, so that the next cell can be undone. Returns
+ * a warning if that cell may not be undoable all the same, and otherwise ''. Never rejects.
+ */
+export async function prepareUndo(
+  { table, saving }: Pick<CommandDependencies, 'table' | 'saving'>,
+  isSaved: boolean,
+): Promise<string> {
+  const limits = table.historyLimits;
+  if (limits.states === 0) return '';
+  try {
+    if (!isSaved) await saving.flush();
+  } catch (error) {
+    return `NotebookOS: this cell cannot be undone, because the cells before it could not be saved (${(error as Error).message}).\n`;
+  }
+  const { history, units, stateBytes } = table.log;
+  const named = history.named.map((state) => history.tableOf(state));
+  if (new Room(limits, named).admits(units)) return '';
+  return `NotebookOS: the variables take ${sizeText(stateBytes)}, and the undo history holds ${sizeText(limits.bytes)} (undoMb). A cell that changes more than that cannot be undone. "%keep NAME" keeps a state of any size.\n`;
+}

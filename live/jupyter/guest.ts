@@ -1,0 +1,19 @@
+import { parseObject } from './fields.ts';
+import { bytesOf } from './headers.ts';
+
+/**
+ * Whether a request comes from a guest: a client such as `nbos exec`, which shares a notebook's
+ * kernel, makes no pauses, and fetches its outputs itself.
+ */
+export function isFromGuest({ metadata }: { readonly metadata: string }): boolean {
+  if (!metadata.includes('"guest"')) return false;
+  return 'guest' in Object(parseObject(bytesOf(metadata))?.['nbos']);
+}
+
+/** The field `nbos` in the metadata of a reply to a guest. Agents up to 0.7.0 send none. */
+export interface GuestReply {
+  /** How often the kernel was restarted. Each restart begins the execution counts anew. */
+  readonly restarts: number;
+  /** After an undo: the variables are those after the cell with this execution count. */
+  readonly undoneTo?: number | undefined;
+}

@@ -1,0 +1,82 @@
+import { test } from 'uvu';
+import * as assert from 'uvu/assert';
+import { isInEffect } from '../../../cli/live/exec/cell-journal.ts';
+import { FoldedText } from '../../../cli/live/exec/folded-text.ts';
+import { codeCell, NotebookText } from '../../../cli/live/inspect/notebook-text.ts';
+
+const ODD = `"metadata": {"b": 1.0, "2": 12345678901234567890, "cells": ["\\u00e9 \\" ] }\\\\"]}`;
+const CELL = `{"cell_type": "code", ${ODD}, "source": "x", "outputs": [ ], "execution_count": null}`;
+const OUTPUT = { output_type: 'stream', name: 'stdout', text: 'a\nb' };
+
+for (const [layout, newline] of Object.entries({ compact: '', Unix: '\n ', Windows: '\r\n\t' }))
+  test(`edits leave the rest of a ${layout} notebook as it is`, () => {
+    const text = `{${newline}${ODD},"cells":[${CELL} , ${CELL}],"nbformat":4,"nbformat_minor":4}`;
+    const notebook = new NotebookText(text, 'a.ipynb');
+    assert.is(notebook.text, text);
+    for (const at of [0, 1, 2]) {
+      notebook.insert(at, codeCell('new', 'y\nz', 3, [OUTPUT]));
+      const { id, source } = JSON.parse(notebook.text).cells[at];
+      assert.equal([id, source], [undefined, ['y\n', 'z']], 'nbformat 4.4 has no ids');
+      notebook.remove(at);
+    }
+    assert.is(notebook.text.replaceAll(' ', ''), text.replaceAll(' ', ''));
+    notebook.setOutputs(1, 7, [OUTPUT]);
+    assert.is(notebook.text.split(ODD).length, 4);
+    const { outputs, execution_count } = JSON.parse(notebook.text).cells[1];
+    assert.equal([outputs, execution_count], [[{ ...OUTPUT, text: ['a\n', 'b'] }], 7]);
+  });
+
+test('a first cell is laid out as Jupyter would', () => {
+  const laidOut = (cells: object[]): string =>
+    JSON.stringify({ cells, metadata: {}, nbformat: 4, nbformat_minor: 5 }, null, 1);
+  const notebook = new NotebookText(laidOut([]), 'a.ipynb');
+  const cell = codeCell('a', 'x', 1, [OUTPUT]);
+  notebook.insert(0, cell);
+  assert.is(notebook.text, laidOut([cell]));
+  notebook.remove(0);
+  assert.is(notebook.text, laidOut([]));
+});
+
+test('a damaged notebook is refused', () => {
+  for (const text of ['', 'null', '{"nbformat":4}', '{"nbformat":4,"cells":[null]}'])
+    assert.throws(() => new NotebookText(text, 'a.ipynb'), /a.ipynb is not a notebook/);
+});
+
+test('an undo of an undo brings back the cells of the state that it returns to', () => {
+  const undos = [
+    { count: 3, to: 1 },
+    { count: 5, to: 2 },
+    { count: 7, to: 4 },
+  ];
+  const after = (now: number) => [1, 2, 4, 6].filter((count) => isInEffect({ undos }, count, now));
+  assert.equal([2, 4, 6, Infinity].map(after), [
+    [1, 2],
+    [1, 4],
+    [1, 2, 6],
+    [1, 4],
+  ]);
+});
+
+function folded(...pieces: string[]): string {
+  let all = '';
+  const text = new FoldedText((part) => {
+    all += part;
+  });
+  for (const piece of pieces) text.write(piece);
+  text.close();
+  return all;
+}
+
+test('only lines that are redrawn are folded', () => {
+  const plain = 'a,b\r\n\n  \u001b[1mc \n\nd';
+  assert.is(folded(plain), plain);
+  assert.is(folded('\r1/3', '\r2/3', '\r   \rnan\n', '\r3/3\n'), 'nan\n3/3\n');
+  assert.is(folded('1/2', '\b\b\b2/2', '\n'), '2/2\n');
+  assert.is(folded('a long state', '\r\u001b[Kshort\n'), 'short\n');
+  const inner = (step: number) => ['\n', `\rbatch ${step}`, '\u001b[A'];
+  const nested = ['\repoch 0', ...[1, 2, 3].flatMap(inner), '\repoch 1', ...inner(4)];
+  assert.is(folded(...nested), 'epoch 1\nbatch 4');
+  assert.is(folded('x'.repeat(150_000), 'y'.repeat(150_000)).length, 300_000);
+});
+
+test.run();
