@@ -1,9 +1,9 @@
 """Lets a tensor on a mapped blob grow in place, by `resize_` or `out=`, as the original could.
 
 PyTorch only grows memory that it has allocated itself, and a copy would cost each standby the size
-of the model. It has no call that makes other memory resizable (`_swap_data_ptr_` moves that property
-along with the memory), so this sets the two fields of its C++ storage that say so. Growing then
-copies the content to new memory and releases the map.
+of the model. It has no call that makes other memory resizable (`_swap_data_ptr_` moves that
+property along with the memory), so this sets the two fields of its C++ storage that say so. Growing
+then copies the content to new memory and releases the map.
 """
 
 from __future__ import annotations
