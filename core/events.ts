@@ -244,6 +244,8 @@ export interface CellSubmitted {
   wholeGpus?: boolean | undefined;
   /** set if the same code has failed on a shared GPU before */
   repeat?: Repeat | undefined;
+  /** the user has interrupted the cell before, after being told that another GPU is free */
+  leavesGpu?: true | undefined;
   /** equal for one user's jobs that run the same program, and so need about the same memory */
   sweep?: string | undefined;
 }

@@ -1,3 +1,5 @@
+import { shouldStartAgain } from './allocation/free-gpu.ts';
+import { reportWait } from './allocation/wait-report.ts';
 import { adoptExecution, adoptReturned, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
 import { exhausted, failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
@@ -46,7 +48,9 @@ import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
 import { rulesOf } from './revisions/revisions.ts';
 import { settle } from './settle.ts';
 import { gpusMeasured, gpuVacated, observeKept, sessionReset } from './sharing/reports.ts';
+import type { Execution } from './state/execution.ts';
 import { markHost } from './state/marks.ts';
+import type { WaitReport } from './state/plan.ts';
 import { ZERO } from './state/resources.ts';
 import { gpuUseOf, newSession } from './state/session.ts';
 import { restoreState, type Snapshot, takeSnapshot } from './state/snapshot.ts';
@@ -271,6 +275,16 @@ export class Core {
     armPolicyTimer(state);
     if (state.takesTurns) armTurnTimer(state);
     return state.effects;
+  }
+
+  /** Why a cell in the queue waits. Like every question, this changes nothing. */
+  whyWaits(cell: Execution): WaitReport {
+    return reportWait(this.state, cell);
+  }
+
+  /** Whether the cell's user should interrupt it, and run it again on a GPU that is free. */
+  shouldStartAgain(cell: Execution, canMove: (session: number) => boolean): boolean {
+    return shouldStartAgain(this.state, cell, canMove);
   }
 
   /** Returns the state as plain JSON data, for `restore`. */

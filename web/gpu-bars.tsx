@@ -171,8 +171,8 @@ interface SegmentProps {
 }
 
 function Segment({ holder, kind, place, state, share, canChoose }: SegmentProps) {
-  const { kernel, user = '', memoryMb } = holder;
-  // A simulated notebook is named after its user, and that name is enough.
+  const { kernel, user = '' } = holder;
+  const memoryMb = holder.neededMb ?? holder.memoryMb;
   const isNamedAfterUser = user !== '' && whatText(holder).startsWith(`${user}-`);
   const what = isNamedAfterUser ? '' : whatText(holder);
   const details = memoryMb === 0 ? state : `${sizeText(memoryMb)}, ${state}`;

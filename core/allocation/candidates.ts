@@ -55,13 +55,19 @@ export function candidatesOfCell(state: State, execution: Execution): Candidate[
 }
 
 /** The GPUs that the notebook can reach without losing a value, and that are large enough. */
-export function candidatesOf(state: State, session: Session, cell?: Execution): Candidate[] {
+export function candidatesOf(
+  state: State,
+  session: Session,
+  cell?: Execution,
+  ignoresTies = false,
+): Candidate[] {
   const lastHost = state.hosts[session.replicas[session.lastReplica]?.host ?? -1];
   const last = lastHost && processIn(lastHost, session.lastContainer);
-  const isTied = lastHost !== undefined && (session.pinned || last?.canRestart === false);
+  const isTied =
+    !ignoresTies && lastHost !== undefined && (session.pinned || last?.canRestart === false);
   // Unsaved state pins a kernel too, but saving it for a move is better than failing again.
-  const mayRestart =
-    !isTied || (cell?.sharing?.repeat === 'lacked-memory' && last?.canRestart === true);
+  const mustLeave = cell?.sharing?.repeat === 'lacked-memory' || cell?.sharing?.leavesGpu === true;
+  const mayRestart = !isTied || (mustLeave && last?.canRestart === true);
   const candidates: Candidate[] = [];
   for (const [replica, { host: id, container }] of session.replicas.entries()) {
     if (!isAvailable(session, replica)) continue;

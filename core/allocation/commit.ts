@@ -6,14 +6,14 @@ import { holdGpus } from '../gpus/stuck.ts';
 import type { Execution } from '../state/execution.ts';
 import { bitsOf, devicesIn, hasCuda, processIn, type TrackedProcess } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
-import { allocate, allocateShared, holdDevices } from '../state/ledger.ts';
+import { allocate, allocateShared, exchangeDevices, holdDevices } from '../state/ledger.ts';
 import { markHost, markSharedGpus } from '../state/marks.ts';
 import type { Plan } from '../state/plan.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Handover, planHandover, type Step } from './handover.ts';
 import { displaced, gpuHostOf } from './host-view.ts';
-import { chooseGpus, gpusHeldFor } from './whole-gpus.ts';
+import { gpusHeldFor } from './whole-gpus.ts';
 
 /** Carries out the planner's decisions in the scheduler's state. */
 
@@ -23,6 +23,13 @@ const AS_IT_IS: GpuPlan = { start: 'kept', steps: [] };
 export function commit(state: State, cell: Execution, plan: Plan): void {
   const host = state.hosts[plan.host]!;
   const session = state.sessions[cell.session]!;
+  if (cell.host !== -1) {
+    // The cell has had its share of the host since its migration began. Only the GPUs may change.
+    if (!state.keepsGpus || plan.devices === 0) return;
+    releaseHeldGpus(state, host, cell.container);
+    exchangeDevices(state, cell, plan.devices);
+    return;
+  }
   if (plan.claim === undefined) {
     if (cell.need.gpuMillis > 0 || cell.state === 'suspended')
       releaseHeldGpus(state, host, session.replicas[plan.replica]?.container ?? -1);
@@ -41,23 +48,6 @@ function releaseHeldGpus(state: State, host: Host, container: number): void {
   if (held === 0) return;
   holdDevices(state, host, host.heldDevices & ~held);
   markHost(state, host.id);
-}
-
-/**
- * Chooses a cell's GPUs again, because they were allocated before its replica migrated. Returns
- * false if a busy or stuck process occupies the chosen GPUs.
- */
-export function chooseAgain(state: State, host: Host, execution: Execution): boolean {
-  if (!state.keepsGpus || execution.devices === 0) return true;
-  host.freeDevices |= execution.devices;
-  releaseHeldGpus(state, host, execution.container);
-  execution.devices = chooseGpus(state, host, execution.container, execution);
-  host.freeDevices &= ~execution.devices;
-  markHost(state, host.id);
-  return !host.processes.some(
-    ({ devices, state: at, isBusy }) =>
-      (devices & execution.devices) !== 0 && at !== 'parked' && (isBusy || at === 'stuck'),
-  );
 }
 
 /**

@@ -1,10 +1,16 @@
-import { contextMbOf, occupiedMb, occupies } from '../gpus/booking.ts';
+import { contextMbOf, occupiedMb, occupies, roomMb } from '../gpus/booking.ts';
 import { moveMs, unsavedMs } from '../gpus/costs.ts';
 import { isOffGpu } from '../gpus/processes.ts';
 import type { Execution } from '../state/execution.ts';
-import { hasCuda, type MemoryClaim, processIn, type TrackedProcess } from '../state/gpu.ts';
-import type { Host } from '../state/host.ts';
-import type { Plan } from '../state/plan.ts';
+import {
+  hasCuda,
+  isShareable,
+  type MemoryClaim,
+  processIn,
+  type TrackedProcess,
+} from '../state/gpu.ts';
+import { canShare, type Host } from '../state/host.ts';
+import type { Cause, Plan, Shortage } from '../state/plan.ts';
 import type { State } from '../state/state.ts';
 import {
   type Candidate,
@@ -12,6 +18,7 @@ import {
   claimOf,
   expectedMs,
   isOpenTo,
+  sizeMb,
   suspendedOn,
 } from './candidates.ts';
 import { type Handover, planHandover, type Step } from './handover.ts';
@@ -24,11 +31,16 @@ import { evictionAt, overflowAt, waitingSince } from './thrashing.ts';
 /** After this wait a cell also moves to a fuller GPU, since its own may never give it a turn. */
 const MAX_HOME_WAIT_MS = 300_000;
 
-/** A GPU that has room for a cell. */
+/** What a GPU has for a cell. */
 export interface Offer {
   readonly candidate: Candidate;
-  /** the cell should wait until then, because the GPU may soon be had more cheaply */
+  /**
+   * the cell should wait until then, because the GPU may soon be had more cheaply; Infinity if the
+   * GPU has no room
+   */
   readonly readyAt: number;
+  /** why the cell cannot start before `readyAt` */
+  readonly cause: Cause;
   /** undefined for a GPU that the cell may not use yet, where no evictions are planned */
   readonly plan?: Plan;
   readonly steps?: readonly Step<TrackedProcess>[];
@@ -57,28 +69,75 @@ export function busyMs(state: State, { host, gpu }: Candidate): number {
   return Math.max(0, ...cells.map((each) => expectedMs(state, each)));
 }
 
-/** What the cell gets on this GPU, and when. Undefined if the GPU has no room. */
-export function offerAt(state: State, cell: Execution, candidate: Candidate): Offer | undefined {
-  if (!isOpenTo(state, cell, candidate)) return undefined;
+/** What the cell gets on this GPU, and when. */
+export function offerAt(state: State, cell: Execution, candidate: Candidate): Offer {
+  const refuse = (cause: Cause, readyAt = Infinity): Offer => ({ candidate, readyAt, cause });
   const { host, proc, gpu } = candidate;
+  if (!isOpenTo(state, cell, candidate)) return refuse(whyClosed(candidate));
   const admittedAt = overflowAt(state, cell, candidate);
-  if (admittedAt !== undefined && admittedAt > state.now) return { candidate, readyAt: admittedAt };
+  if (admittedAt !== undefined && admittedAt > state.now) return refuse('crowded', admittedAt);
   const claim = claimOf(state, cell, candidate);
-  if (isFullOfCells(host, gpu, claim)) return undefined;
+  if (isFullOfCells(host, gpu, claim)) return refuse('running-cells');
   const handover = planHandover(gpuHostOf(state, host), proc, [gpu], claim);
-  if (handover.blockers.length > 0) return undefined;
+  if (handover.blockers.length > 0) return refuse(whyBlocked(state, candidate, handover.blockers));
   if (handover.isShort && cell.state !== 'suspended' && hasQueuedCell(state, candidate))
-    return undefined;
+    return refuse('waiting-cell');
   const { steps } = handover;
-  const readyAt = Math.max(
-    evictionAt(state, cell, candidate, handover),
-    sweepReadyAt(state, cell, host, gpu),
-  );
-  if (readyAt === Infinity) return undefined;
+  const evictsAt = evictionAt(state, cell, candidate, handover);
+  const joinsAt = sweepReadyAt(state, cell, host, gpu);
+  if (joinsAt === Infinity) return refuse('sweep-full');
   const pushesOut = !hasCuda(proc) && steps.some(({ kind, of }) => kind === 'end' && of !== proc);
   const promise = outlasting(state, candidate, claim, handover);
   const plan = sharedPlan(candidate, promise, admittedAt !== undefined || pushesOut);
-  return { candidate, readyAt, plan, steps };
+  const cause = joinsAt > evictsAt ? 'sweep-unmeasured' : 'just-used';
+  return { candidate, readyAt: Math.max(evictsAt, joinsAt), cause, plan, steps };
+}
+
+function whyClosed({ host, gpu }: Candidate): Cause {
+  if (canShare(host, gpu)) return 'reserved';
+  return (host.excludedDevices & (1 << gpu)) !== 0 ? 'out-of-use' : 'taken-whole';
+}
+
+function whyBlocked(
+  { executions, sessions }: State,
+  { host, gpu }: Candidate,
+  blockers: readonly TrackedProcess[],
+): Cause {
+  if (blockers.some(({ claim }) => claim !== undefined))
+    return isShareable(host.gpus[gpu]) ? 'running-cells' : 'unshareable';
+  const busy = blockers.filter(({ isBusy }) => isBusy);
+  if (busy.length === 0) return 'stuck';
+  const waits = ({ session }: TrackedProcess): boolean =>
+    executions.slots[sessions[session]!.active]?.state === 'suspended';
+  return busy.some(waits) ? 'waiting-cell' : 'busy';
+}
+
+/** The figures of the cell's wait for this GPU. */
+export function shortageAt(state: State, cell: Execution, candidate: Candidate): Shortage {
+  const { host, gpu, proc } = candidate;
+  const claim = claimOf(state, cell, candidate);
+  return {
+    host: host.id,
+    gpu,
+    needMb: claim.needMb,
+    roomMb: Math.max(0, roomMb(host, gpu, proc)),
+    totalMb: sizeMb(candidate),
+    origin: originOf(state, cell, candidate, claim),
+  };
+}
+
+function originOf(
+  { sessions }: State,
+  { state, sharing, session }: Execution,
+  candidate: Candidate,
+  claim: MemoryClaim,
+): Shortage['origin'] {
+  const { proc } = candidate;
+  if (state === 'suspended') return undefined;
+  if (sharing?.repeat !== undefined) return 'repeat';
+  if (isNewcomer(candidate, claim)) return 'context';
+  if (!hasCuda(proc)) return sharing?.sweep === undefined ? undefined : 'sweep';
+  return (sessions[session]!.gpuUse?.neededMb ?? 0) > proc.keptMb ? 'earlier-size' : undefined;
 }
 
 /** Whether a cell waits for more memory on the GPU, and so will free what it holds when it ends. */

@@ -12,11 +12,7 @@ import { type Offer, sharedPlan } from './offers.ts';
  * The GPU that a person picks where nothing schedules: the process's own, or for a new process the
  * emptiest. Only after an out-of-memory error does the person wait until a GPU shows enough room.
  */
-export function plainOffer(
-  state: State,
-  cell: Execution,
-  candidates: readonly Candidate[],
-): Offer | undefined {
+export function plainOffer(state: State, cell: Execution, candidates: readonly Candidate[]): Offer {
   const { peakMb, roomyRuns } = gpuUseOf(state.sessions[cell.session]!);
   const needMb = roomyRuns > 0 ? peakMb : 0;
   const freeMb = ({ host, gpu, proc }: Candidate): number => roomMb(host, gpu, proc);
@@ -26,8 +22,10 @@ export function plainOffer(
   const usable =
     homes.length > 0 ? homes : candidates.filter((each) => each.isMove && isUsable(each));
   const candidate = minBy(usable, (each) => [-freeMb(each), each.host.gpus[each.gpu]!.cells]);
-  if (candidate === undefined) return undefined;
-  return { candidate, readyAt: state.now, plan: sharedPlan(candidate, { needMb, spareMb: 0 }) };
+  if (candidate === undefined)
+    return { candidate: candidates[0]!, readyAt: Infinity, cause: 'stuck' };
+  const plan = sharedPlan(candidate, { needMb, spareMb: 0 });
+  return { candidate, readyAt: state.now, cause: 'in-line', plan };
 }
 
 /**

@@ -6,6 +6,7 @@ import { type Plan, WAIT, type Wait } from '../state/plan.ts';
 import { isUsable } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, candidatesOfCell } from './candidates.ts';
+import { isFreeFor } from './free-gpu.ts';
 import { planHandover } from './handover.ts';
 import { gpuHostOf, hostWithout } from './host-view.ts';
 import { offerAt } from './offers.ts';
@@ -21,8 +22,9 @@ import {
 /** Decides where a waiting cell can run. Nothing here changes the state or sets a timer. */
 
 export function planFor(state: State, cell: Execution): Plan | Wait {
-  if (cell.state === 'suspended' && !mayResume(state, cell)) return WAIT.paused;
-  const candidates = sharesGpu(state, cell) ? candidatesOfCell(state, cell) : undefined;
+  if (cell.state === 'suspended' && !mayResume(state, cell))
+    return cell.isOverQuota ? WAIT.quota : WAIT.paused;
+  const candidates = sharesGpu(state, cell) ? sharedPlaces(state, cell) : undefined;
   return candidates?.length ? planSharedGpu(state, cell, candidates) : planWholeGpus(state, cell);
 }
 
@@ -30,9 +32,17 @@ export function planFor(state: State, cell: Execution): Plan | Wait {
 export function candidatesFor(state: State, cell: Execution): Candidate[] {
   const isSuspended = cell.state === 'suspended';
   if (isSuspended ? !mayResume(state, cell) : !isUsable(state.sessions[cell.session]!)) return [];
-  const shared = sharesGpu(state, cell) ? candidatesOfCell(state, cell) : [];
+  const shared = sharesGpu(state, cell) ? sharedPlaces(state, cell) : [];
   const all = shared.length > 0 ? shared : wholeCandidates(state, cell);
   return all.filter(({ host }) => isOpen(host));
+}
+
+/** A cell whose user has been promised a free GPU goes there, as long as there is one. */
+function sharedPlaces(state: State, cell: Execution): Candidate[] {
+  const all = candidatesOfCell(state, cell);
+  if (!cell.sharing!.leavesGpu || cell.state === 'suspended') return all;
+  const free = all.filter((each) => isFreeFor(state, cell, each));
+  return free.length > 0 ? free : all;
 }
 
 /** The plan for one place, as if the running cells `without` had been suspended. */
@@ -42,11 +52,20 @@ export function planAt(
   place: Candidate,
   without: readonly Execution[],
 ): Plan | undefined {
-  const host = hostWithout(state, place.host, without, place.gpu === -1);
-  const trial = { ...place, host, proc: processIn(host, place.proc.container) ?? place.proc };
+  const trial = placeWithout(state, place, without);
   if (place.gpu === -1) return planWholeGpusAt(state, cell, trial);
   const offer = offerAt(state, cell, trial);
-  return offer !== undefined && offer.readyAt <= state.now ? offer.plan : undefined;
+  return offer.readyAt <= state.now ? offer.plan : undefined;
+}
+
+/** The place on a copy of its host, on which the running cells `without` have been suspended. */
+export function placeWithout(
+  state: State,
+  place: Candidate,
+  without: readonly Execution[],
+): Candidate {
+  const host = hostWithout(state, place.host, without, place.gpu === -1);
+  return { ...place, host, proc: processIn(host, place.proc.container) ?? place.proc };
 }
 
 /** Whether a stored plan still fits. The policy and the cell's rank are not asked again. */

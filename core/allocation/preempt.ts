@@ -52,7 +52,11 @@ export function findPreemption(
 }
 
 /** Leaves out the places that are reserved, and those to which the cell would not move yet. */
-function worthTrying(state: State, cell: Execution, places: readonly Candidate[]): Candidate[] {
+export function worthTrying(
+  state: State,
+  cell: Execution,
+  places: readonly Candidate[],
+): Candidate[] {
   // Two cells that gather whole GPUs on one host could deadlock, so any reservation closes it.
   const isFree = (place: Candidate): boolean =>
     (reservedAgainst(state, place.host, cell) & gpuBits(place)) === 0;
@@ -64,6 +68,10 @@ function worthTrying(state: State, cell: Execution, places: readonly Candidate[]
 /** The GPUs of the place's host on which the cell could run, as a bit set. */
 function gpuBits({ gpu }: Candidate): number {
   return gpu === -1 ? ANY_GPU : 1 << gpu;
+}
+
+export function runsAt(cell: Execution, place: Candidate): boolean {
+  return holdsGpus(cell) && (devicesOf(cell) & gpuBits(place)) !== 0;
 }
 
 /** A preemption in one place: with victims that must leave now if possible, or else in advance. */
@@ -78,7 +86,7 @@ function preemptionAt(
   const willing: Execution[] = [];
   const due: Execution[] = [];
   for (const each of state.runs!.on(place.host.id)) {
-    if (!holdsGpus(each) || (devicesOf(each) & gpuBits(place)) === 0) continue;
+    if (!runsAt(each, place)) continue;
     const verdict = verdictFor(state, each, cell, consent);
     if (verdict !== 'never') willing.push(each);
     if (verdict === 'now') due.push(each);
@@ -112,7 +120,7 @@ function preemptionAt(
  * Picks victims greedily: adds running `cells` in order until the waiting cell would fit without
  * them, then drops each victim that turns out to be unnecessary. Undefined if it never fits.
  */
-function fewestVictims(
+export function fewestVictims(
   state: State,
   cell: Execution,
   place: Candidate,
@@ -152,7 +160,7 @@ function freedGpuMillis({ claim, need }: Execution): number {
  * Whether the host can park all victims, and the cells that it is suspending already. It would
  * refuse the last one, after the others had been suspended for nothing.
  */
-function fitIntoHostMemory(
+export function fitIntoHostMemory(
   state: State,
   cell: Execution,
   host: Host,

@@ -1,3 +1,4 @@
+import { roomMb } from '../gpus/booking.ts';
 import { minBy } from '../min-by.ts';
 import { LONG_CELL_MS, shared } from '../policies/shared.ts';
 import type { Execution } from '../state/execution.ts';
@@ -20,6 +21,7 @@ import {
   type Offer,
   offerAt,
   reachable,
+  shortageAt,
 } from './offers.ts';
 import { plainOffer } from './plain.ts';
 import { policyChoice } from './policy-choice.ts';
@@ -31,31 +33,41 @@ export function planSharedGpu(
   cell: Execution,
   candidates: readonly Candidate[],
 ): Plan | Wait {
-  const choose = state.config.gpuSharing === 'plain' ? plainOffer : chosenOffer;
-  const offer = choose(state, cell, candidates);
-  if (offer === 'wait') return WAIT.policy;
-  if (offer !== undefined && offer.readyAt <= state.now) return offer.plan!;
-  const timer = offer && { host: offer.candidate.host.id, at: offer.readyAt };
-  const useful = reachable(state, cell, candidates);
-  const gpus = useful.reduce((bits, { gpu }) => bits | (1 << gpu), 0);
-  return { kind: 'wait', reason: 'memory', plannedAt: state.now, gpus, timer };
+  const isPlain = state.config.gpuSharing === 'plain';
+  const offers = isPlain
+    ? [plainOffer(state, cell, candidates)]
+    : offersFor(state, cell, candidates);
+  const ready = offers.filter(({ readyAt }) => readyAt <= state.now);
+  if (ready.length === 0) return waitAmong(state, cell, candidates, offers);
+  const hasNoChoice = ready.length === 1 && hasBuiltInChoice(state);
+  if (isPlain || cell.state === 'suspended' || hasNoChoice) return ready[0]!.plan!;
+  const offer = policyChoice(state, cell, ready);
+  return offer === 'wait' ? WAIT.policy : offer.plan!;
 }
 
-/**
- * The GPU offer that the policy chooses for the cell or, if none is ready, the offer that will be
- * ready first. Undefined if no GPU has room.
- */
-function chosenOffer(
+/** The wait of a cell for which no offer is ready. Its cause is that of the most promising GPU. */
+function waitAmong(
   state: State,
   cell: Execution,
   candidates: readonly Candidate[],
-): Offer | 'wait' | undefined {
-  const offers = offersFor(state, cell, candidates);
-  const ready = offers.filter(({ readyAt }) => readyAt <= state.now);
-  if (ready.length === 0) return minBy(offers, ({ readyAt }) => [readyAt]);
-  if (cell.state === 'suspended' || (ready.length === 1 && hasBuiltInChoice(state)))
-    return ready[0];
-  return policyChoice(state, cell, ready);
+  offers: readonly Offer[],
+): Wait {
+  const first = minBy(offers, ({ readyAt }) => [readyAt])!;
+  const timer =
+    first.readyAt === Infinity ? undefined : { host: first.candidate.host.id, at: first.readyAt };
+  const useful = reachable(state, cell, candidates);
+  const gpus = useful.reduce((bits, { gpu }) => bits | (1 << gpu), 0);
+  const { cause, candidate } = minBy(
+    offers,
+    ({ candidate: { isMove, host, gpu, proc }, readyAt, cause }) => [
+      Number(isMove),
+      readyAt,
+      Number(cause !== 'running-cells'),
+      -roomMb(host, gpu, proc),
+    ],
+  )!;
+  const shortage = shortageAt(state, cell, candidate);
+  return { kind: 'wait', reason: 'memory', cause, shortage, plannedAt: state.now, gpus, timer };
 }
 
 function hasBuiltInChoice({ policy }: State): boolean {
@@ -64,8 +76,7 @@ function hasBuiltInChoice({ policy }: State): boolean {
 
 function offersFor(state: State, cell: Execution, candidates: readonly Candidate[]): Offer[] {
   const homes = candidates.filter(({ isMove }) => !isMove);
-  const offersAt = (some: Candidate[]): Offer[] =>
-    some.flatMap((each) => offerAt(state, cell, each) ?? []);
+  const offersAt = (some: Candidate[]): Offer[] => some.map((each) => offerAt(state, cell, each));
   const atHome = offersAt(homes);
   if (homes.length === candidates.length) return atHome;
   const session = state.sessions[cell.session]!;
@@ -78,9 +89,8 @@ function offersFor(state: State, cell: Execution, candidates: readonly Candidate
     (each) => each.isMove && !isFullerThanHome(state, cell, each, homes),
   );
   if (others.length === 0) return atHome;
-  const moves =
-    moveAt > state.now ? [{ candidate: others[0]!, readyAt: moveAt }] : offersAt(others);
-  return [...atHome, ...moves];
+  if (moveAt <= state.now) return [...atHome, ...offersAt(others)];
+  return [...atHome, { candidate: others[0]!, readyAt: moveAt, cause: 'before-move' }];
 }
 
 /**

@@ -35,7 +35,7 @@ import { displaced } from './host-view.ts';
 
 export function planWholeGpus(state: State, cell: Execution): Plan | Wait {
   if (cell.state === 'suspended')
-    return planWholeGpusAt(state, cell, wholeCandidates(state, cell)[0]!) ?? WAIT.paused;
+    return planWholeGpusAt(state, cell, wholeCandidates(state, cell)[0]!) ?? WAIT.ownGpusTaken;
   const session = state.sessions[cell.session]!;
   const home = homeOf(state, session, cell);
   if (!home && awaitsLastExecutor(state, cell)) return WAIT.ownGpus;
@@ -49,6 +49,22 @@ export function planWholeGpus(state: State, cell: Execution): Plan | Wait {
 /** The plan to run the cell on a host that has idle GPUs, but no replica of its kernel yet. */
 export function planMigration(state: State, cell: Execution, host: Host): Plan {
   return wholePlan(host, -1, chooseGpus(state, host, -1, cell));
+}
+
+/**
+ * Plans anew for a cell whose GPUs were allocated before its replica migrated. Undefined if a busy
+ * or stuck process occupies the best GPUs.
+ */
+export function planAfterMigration(state: State, cell: Execution): Plan | undefined {
+  const host = state.hosts[cell.host]!;
+  if (!state.keepsGpus || cell.devices === 0) return wholePlan(host, cell.replica, cell.devices);
+  const trial = { ...host, freeDevices: host.freeDevices | cell.devices };
+  const chosen = chooseGpus(state, trial, cell.container, cell);
+  const isOccupied = host.processes.some(
+    ({ devices, state: at, isBusy }) =>
+      (devices & chosen) !== 0 && at !== 'parked' && (isBusy || at === 'stuck'),
+  );
+  return isOccupied ? undefined : wholePlan(host, cell.replica, chosen);
 }
 
 /** Whether the cell still waits for the process that ran its kernel's previous cell. */

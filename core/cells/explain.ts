@@ -1,22 +1,26 @@
-import { type Candidate, candidatesOfCell, isOpenTo } from '../allocation/candidates.ts';
-import { roomMb } from '../gpus/booking.ts';
+import { reportWait } from '../allocation/wait-report.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { shutOut } from '../gpus/own-gpu.ts';
 import { refusalOf } from '../hosts/admission.ts';
 import { shareOf } from '../hosts/spread.ts';
 import type { Refusal } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
-import { gpuUseOf, type Replica } from '../state/session.ts';
+import type { Replica } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
+import { waitText } from '../wait-text.ts';
 
 /** For the cell named by the option `explain`, records why each host cannot serve it. */
 export function explainRefusals(state: State, execution: Execution): void {
   if (!isExplained(state, execution)) return;
-  const candidates = sharesGpu(state, execution) ? candidatesOfCell(state, execution) : [];
-  for (const candidate of candidates) {
-    const { id, idle } = candidate.host;
-    const detail = `replica: ${memoryText(state, execution, candidate)}`;
-    fact(state, 'refuse', id, execution.session, execution.cell, idle.gpuMillis, detail);
+  if (sharesGpu(state, execution)) {
+    const report = reportWait(state, execution);
+    if (report.shortage !== undefined) {
+      const { id, idle } = state.hosts[report.shortage.host]!;
+      const text = waitText(report, (mb) => `${(mb / 1000).toFixed(1)} GB`);
+      const detail = `replica: GPU ${report.shortage.gpu}. ${text}`;
+      fact(state, 'refuse', id, execution.session, execution.cell, idle.gpuMillis, detail);
+    }
+    if (report.cause !== 'no-gpus') return;
   }
   const session = state.sessions[execution.session]!;
   const { keepsKernels } = state;
@@ -25,7 +29,7 @@ export function explainRefusals(state: State, execution: Execution): void {
   const asked = isGang ? { ...execution, need: shareOf(execution.need, 1) } : execution;
   const could = isGang ? 'could serve a part of it' : 'could serve it';
   for (const host of state.hosts) {
-    if (host.state === 'gone' || candidates.some((candidate) => candidate.host === host)) continue;
+    if (host.state === 'gone') continue;
     const replica = session.replicas.find((each) => each.host === host.id);
     const holds = replica !== undefined;
     const asMigration = keepsKernels && !holds;
@@ -46,16 +50,6 @@ export function explainSlowdown(state: State, execution: Execution): void {
 
 function isExplained({ explain }: State, { session, cell }: Execution): boolean {
   return explain !== null && explain.session === session && explain.cell === cell;
-}
-
-function memoryText(state: State, execution: Execution, candidate: Candidate): string {
-  const { host, gpu, proc } = candidate;
-  if (!isOpenTo(state, execution, candidate))
-    return `GPU ${gpu} is held or reserved by another cell`;
-  const gb = (mb: number): string => `${(Math.max(0, mb) / 1000).toFixed(1)} GB`;
-  const neededMb = state.memory.sizeMb(gpuUseOf(state.sessions[execution.session]!));
-  const need = neededMb === 0 ? 'an unknown amount' : `at least ${gb(neededMb)}`;
-  return `it needs ${need}, and other notebooks leave ${gb(roomMb(host, gpu, proc))} of GPU ${gpu}`;
 }
 
 function refusalOfGpus(

@@ -10,7 +10,7 @@ import { processIn } from '../state/gpu.ts';
 import { remainingVictims, setNomination } from '../state/nominations.ts';
 import type { Nomination } from '../state/plan.ts';
 import { URGENCY } from '../state/share.ts';
-import { fact, type State } from '../state/state.ts';
+import { fact, mayPreempt, type State } from '../state/state.ts';
 import { startAsPlanned } from './serve.ts';
 import { suspend } from './suspension.ts';
 import { stopWaiting } from './waiting.ts';
@@ -25,8 +25,7 @@ const SHORT_QUEUE = 3;
  * it can have soonest, and suspends the cells in its way once they have had their time slices.
  */
 export function preemptCells(state: State): void {
-  if (state.queue.size === 0 || !state.config.deviceIds || !state.keepsKernels || state.reserves)
-    return;
+  if (state.queue.size === 0 || !mayPreempt(state)) return;
   const waiting = state.queue.inOrder();
   // Whole GPUs stand idle while they are reserved, so only one cell may reserve them in advance.
   let mayAwait = true;

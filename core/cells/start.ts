@@ -1,5 +1,6 @@
 import { candidatesOfCell } from '../allocation/candidates.ts';
-import { chooseAgain } from '../allocation/commit.ts';
+import { commit } from '../allocation/commit.ts';
+import { planAfterMigration } from '../allocation/whole-gpus.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { holdGpus } from '../gpus/stuck.ts';
 import { couldEverFit } from '../hosts/admission.ts';
@@ -130,10 +131,11 @@ function runWhenReady(state: State, session: Session, execution: Execution): voi
     // back the GPUs and retry the cell.
     release(state, execution);
     retry(state, execution);
-  } else if (
-    !sharesGpu(state, execution) &&
-    chooseAgain(state, state.hosts[execution.host]!, execution)
-  ) {
+    return;
+  }
+  const plan = sharesGpu(state, execution) ? undefined : planAfterMigration(state, execution);
+  if (plan !== undefined) {
+    commit(state, execution, plan);
     beginRun(state, session, execution, execution.replica, container);
   } else {
     // The GPUs that were set aside during the migration are occupied, or the cell will share one.

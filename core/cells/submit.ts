@@ -34,7 +34,7 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.job = event.job;
   const isWhole = event.wholeGpus || execution.moves || (event.isJob && !state.memory.sharesJobs);
   if (state.sharesGpus && !isWhole)
-    execution.sharing = { repeat: event.repeat, sweep: event.sweep };
+    execution.sharing = { repeat: event.repeat, sweep: event.sweep, leavesGpu: event.leavesGpu };
   if (state.takesTurns) execution.turn = newTurn(event.background === true, event.isJob);
   execution.steps[STEP.gateway] = event.at - event.submittedAt;
   execution.step = STEP.queue;

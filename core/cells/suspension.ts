@@ -118,14 +118,6 @@ export function suspensionRefused(state: State, event: SuspensionRefused): void 
   turn.slice!.charged = execution.need.gpuMillis;
 }
 
-/**
- * Whether the cell's host recently refused to suspend the cell, because the GPU state of the cell's
- * process cannot be moved to host memory.
- */
-export function isUnparkable({ now }: State, { turn }: Execution): boolean {
-  return turn !== undefined && turn.refusedUntil > now + ASK_AGAIN_MS;
-}
-
 /** The host has paused the cell's process. Releases its GPUs and puts the cell in the queue. */
 export function parked(state: State, event: ExecutionParked): void {
   const execution = asked(state, event, 'suspending');

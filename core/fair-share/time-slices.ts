@@ -3,6 +3,7 @@ import { returningMb, roomToSuspendMb } from '../gpus/parking.ts';
 import { isOffGpu } from '../gpus/processes.ts';
 import { type Execution, servedMs } from '../state/execution.ts';
 import { isOnGpu, processIn } from '../state/gpu.ts';
+import type { Objection } from '../state/plan.ts';
 import { URGENCY } from '../state/share.ts';
 import type { State } from '../state/state.ts';
 import { haveSameUser, isJobInLine } from './jobs.ts';
@@ -25,52 +26,67 @@ const SCALE_OUT_SLICES = 10;
 /** The weakest verdict that is of use to a claimant: 'now' if it cannot wait for its victims. */
 export type Consent = Exclude<Verdict, 'never'>;
 
-/**
- * Decides whether and when the running cell `victim` may be suspended for the waiting cell
- * `claimant`, provided that `hasRoom` holds.
- */
-export function verdictOn(state: State, victim: Execution, claimant: Execution): Verdict {
+/** The objections that end by themselves, so that a waiting cell may reserve GPUs in advance. */
+function isPassing(objection: Objection): boolean {
+  return objection === 'under-way' || objection === 'time-slice' || objection === 'slow-to-park';
+}
+
+/** Why the running cell `victim` may not be suspended for `claimant` now, by rank and time slice. */
+function objectionInTurn(
+  state: State,
+  victim: Execution,
+  claimant: Execution,
+): Objection | undefined {
   const { now, config } = state;
   const own = victim.turn!;
   const other = claimant.turn!;
-  if (victim.state === 'suspending') return 'now';
-  if (other.prompt === 'open' && other.urgency === URGENCY.background) return 'never';
+  if (victim.state === 'suspending') return undefined;
+  if (other.prompt === 'open' && other.urgency === URGENCY.background) return 'prompt';
   const isIdle = own.prompt === 'open' && config.timeSliceMs > 0;
   const givesWay = isIdle || (own.isBackground && !other.isBackground);
-  if (!givesWay && !outranks(state, claimant, victim)) return 'never';
-  const hasSlices = givesWay || config.timeSliceMs > 0;
-  if (!hasSlices || own.refusedUntil > now + config.timeSliceMs) return 'never';
+  if (!givesWay && config.timeSliceMs === 0) return other.isBackground ? 'background' : 'no-turns';
+  if (own.refusedUntil > now + config.timeSliceMs) return 'unparkable';
+  const byRank = givesWay ? undefined : objectionByRank(state, claimant, victim);
+  if (byRank !== undefined) return byRank;
   const { since, protectedUntil } = own.slice!;
-  const isBusy =
-    own.pause !== undefined || own.refusedUntil > now || (protectedUntil > now && !isIdle);
-  if (isBusy) return 'later';
-  if (givesWay || other.urgency === URGENCY.interrupted) return 'now';
+  if (protectedUntil > now && !isIdle) return 'time-slice';
+  if (own.pause !== undefined || own.refusedUntil > now) return 'under-way';
+  if (givesWay || other.urgency === URGENCY.interrupted) return undefined;
   // A new or starving cell may preempt a cell that has run one time slice in total. Other waiting
   // cells must let it run a whole slice since it last resumed.
   const ranMs = other.urgency > URGENCY.fresh ? now - since : servedMs(state, victim);
-  return ranMs >= config.timeSliceMs && own.usedMb <= worthMb(state, victim) ? 'now' : 'later';
+  if (ranMs < config.timeSliceMs) return 'time-slice';
+  return own.usedMb <= worthMb(state, victim) ? undefined : 'slow-to-park';
 }
 
 /** Whether the host has the memory to hold the victim's GPU state during a suspension. */
-export function hasRoom(state: State, victim: Execution, claimant: Execution): boolean {
+function hasRoom(state: State, victim: Execution, claimant: Execution): boolean {
   return victim.state === 'suspending' || victim.turn!.usedMb < roomMb(state, victim, claimant);
 }
 
-export function outranks(state: State, claimant: Execution, victim: Execution): boolean {
+/** Why the claimant does not outrank the victim; undefined if it does. */
+function objectionByRank(
+  state: State,
+  claimant: Execution,
+  victim: Execution,
+): Objection | undefined {
   const { urgency, priority, standing, isBackground } = claimant.turn!;
-  if (isJobInLine(claimant) && haveSameUser(state, claimant, victim)) return false;
-  if (urgency <= URGENCY.starved) return true;
-  if (isBackground && !victim.turn!.isBackground) return false;
-  if (victim.turn!.isJob && !claimant.turn!.isJob && haveSameUser(state, claimant, victim))
-    return true;
+  const isOwn = haveSameUser(state, claimant, victim);
+  if (isOwn && isJobInLine(claimant)) return 'own-work';
+  if (urgency <= URGENCY.starved) return undefined;
+  if (isBackground && !victim.turn!.isBackground) return 'background';
+  if (isOwn && victim.turn!.isJob && !claimant.turn!.isJob) return undefined;
   const victimPriority = priorityOf(state, victim);
-  if (priority !== victimPriority) return priority > victimPriority;
-  if (urgency === URGENCY.fresh) return true;
+  if (priority !== victimPriority) return priority > victimPriority ? undefined : 'priority';
+  if (urgency === URGENCY.fresh) return undefined;
   const victimStanding = standingOf(state, victim);
-  if (standing >= victimStanding) return false;
+  const weight = weightOf(state, claimant);
   const { timeSliceMs, usageMemoryMs } = state.config;
   const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
-  return standing + turnGpuMillis / weightOf(state, claimant) < victimStanding;
+  if (standing + turnGpuMillis / weight < victimStanding) return undefined;
+  if (isOwn) return 'own-work';
+  if (standing <= victimStanding) return 'equal-use';
+  return weight === weightOf(state, victim) ? 'more-use' : 'more-of-share';
 }
 
 /**
@@ -125,28 +141,48 @@ function awaitsNewHost({ config, now }: State, { nominated, waitingSince }: Exec
   return isComing && now - waitingSince < SCALE_OUT_SLICES * config.timeSliceMs;
 }
 
+/** Why the claimant should not take a turn that is due, or will be; undefined if it should. */
+function objectionOfClaimant(
+  state: State,
+  victim: Execution,
+  claimant: Execution,
+): Objection | undefined {
+  const isIdleShell = victim.turn!.prompt === 'open' && isOffGpu(state, victim);
+  if (isIdleShell || victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved)
+    return undefined;
+  // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be
+  // suspended, so a cell that it preempts would wait until it ends.
+  const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
+  const host = state.hosts[replicas[lastReplica]?.host ?? -1];
+  const own = host && processIn(host, lastContainer);
+  if (own !== undefined && isOnGpu(own) && !own.canPark) return 'own-unparkable';
+  return !givesWayAtOnce(victim) && awaitsNewHost(state, claimant) ? 'new-host' : undefined;
+}
+
+/** Why the running cell `victim` is not suspended for the waiting cell `claimant` now, if at all. */
+export function objectionTo(
+  state: State,
+  victim: Execution,
+  claimant: Execution,
+): Objection | undefined {
+  const inTurn = objectionInTurn(state, victim, claimant);
+  if (inTurn !== undefined && !isPassing(inTurn)) return inTurn;
+  if (!hasRoom(state, victim, claimant)) return 'no-ram';
+  return objectionOfClaimant(state, victim, claimant) ?? inTurn;
+}
+
 export function verdictFor(
   state: State,
   victim: Execution,
   claimant: Execution,
   min: Consent,
 ): Verdict {
-  const verdict = verdictOn(state, victim, claimant);
-  if (min === 'now' && verdict !== 'now') return 'never';
-  // The running cell cannot be suspended. A cell that has waited beyond `starvationMs` may still
-  // reserve the host, and wait there until the running cell ends.
-  if (verdict === 'never' || !hasRoom(state, victim, claimant))
-    return claimant.turn!.urgency === URGENCY.starved && min === 'later' ? 'later' : 'never';
-  // If the waiting cell's GPU state cannot be moved to host memory, that cell can never be
-  // suspended, so a cell that it preempts would wait until it ends. Allow that only if the running
-  // cell is background work or an idle shell, or the waiting cell is starving.
-  const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
-  const host = state.hosts[replicas[lastReplica]?.host ?? -1];
-  const own = host && processIn(host, lastContainer);
-  const isUnparkable = own !== undefined && isOnGpu(own) && !own.canPark;
-  const isIdleShell = victim.turn!.prompt === 'open' && isOffGpu(state, victim);
-  const isTolerated =
-    isIdleShell || victim.turn!.isBackground || claimant.turn!.urgency === URGENCY.starved;
-  const canWait = !givesWayAtOnce(victim) && awaitsNewHost(state, claimant);
-  return (isUnparkable || canWait) && !isTolerated ? 'never' : verdict;
+  // Most victims are within their time slice, and need no look at the host's memory.
+  if (min === 'now' && objectionInTurn(state, victim, claimant) !== undefined) return 'never';
+  const objection = objectionTo(state, victim, claimant);
+  if (objection === undefined) return 'now';
+  // A cell that has waited beyond `starvationMs` may reserve the GPUs of a cell that cannot be
+  // suspended, and wait there until that cell ends.
+  const mayAwait = isPassing(objection) || claimant.turn!.urgency === URGENCY.starved;
+  return min === 'later' && mayAwait ? 'later' : 'never';
 }

@@ -25,6 +25,8 @@ export interface Holding {
   readonly isStuck?: true;
   /** set for a waiting cell whose GPU state is in host memory */
   readonly isParked?: true;
+  /** for a cell in the queue: the memory that it needs in all, with what it has on its GPU */
+  readonly neededMb?: number;
 }
 
 export interface Holder extends Holding {
@@ -230,6 +232,7 @@ function waiterOf({ hosts, sessions }: State, cell: Execution, at: number): Hold
     session: id,
     state: 'waiting',
     memoryMb: proc !== undefined && isOnGpu(proc) ? neededMb - keptMb : neededMb,
+    neededMb,
     forMs: at - cell.waitingSince,
     ...(proc?.state === 'parked' && { isParked: true as const }),
   };

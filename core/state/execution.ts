@@ -51,6 +51,7 @@ export interface Sharing {
   /** see `CellSubmitted` */
   repeat: Repeat | undefined;
   readonly sweep: string | undefined;
+  readonly leavesGpu?: true | undefined;
   /** the sessions on its GPU, as a policy's own `giveWay` sorted them when the cell started */
   givingWay?: readonly number[];
 }

@@ -104,6 +104,14 @@ export function allocate(state: State, execution: Execution, host: Host, wanted 
   allocatePart(state, execution, execution, wanted);
 }
 
+/** Gives an execution as many other whole GPUs of its host, which must be free or its own. */
+export function exchangeDevices(state: State, execution: Execution, devices: number): void {
+  const host = state.hosts[execution.host]!;
+  host.freeDevices = (host.freeDevices | execution.devices) & ~devices;
+  execution.devices = devices;
+  markHost(state, host.id);
+}
+
 /** Allocates the resources of a multi-host job on each of its hosts. */
 export function allocateParts(state: State, gang: Execution, parts: readonly Part[]): void {
   gang.parts = parts;

@@ -339,6 +339,11 @@ export function seesCluster({
   return (onTimer ?? executor ?? target ?? place ?? hosts ?? gpu ?? giveWay) !== undefined;
 }
 
+/** Whether waiting cells can suspend running ones. */
+export function mayPreempt({ takesTurns, config, keepsKernels, reserves }: State): boolean {
+  return takesTurns && config.deviceIds && keepsKernels && !reserves;
+}
+
 /** Whether a decision could depend on which sessions belong to one user. */
 export function knowsUsers({ takesTurns, policy }: State): boolean {
   return takesTurns || seesCluster(policy);

@@ -36,7 +36,7 @@ import { liveUsage } from './hosts/gpu-usage.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { noteText } from './hosts/note.ts';
 import { needsHost, shortageNotice } from './hosts/shortage.ts';
-import { hostStatus } from './hosts/status.ts';
+import { driverProblem, hostStatus } from './hosts/status.ts';
 import { type Cell, isUnstarted } from './kernels/cell.ts';
 import { type LiveKernel, replicaId } from './kernels/kernel.ts';
 import type { Member } from './kernels/life.ts';
@@ -120,6 +120,7 @@ export class Admin {
       .map((host) => hostStatus(controlPlane, host, user.admin));
     const problems = [
       ...((user.admin && this.#options.problems?.()) || []),
+      ...hosts.flatMap(driverProblem),
       ...hosts
         .flatMap((host) => host.differences ?? [])
         .map(({ what, advice }) => ({ what, advice })),

@@ -242,7 +242,7 @@ export class ControlPlane {
       takeGpus: options.takeGpus ?? 'always',
     });
     this.allowance = allowance;
-    const suspensionNotices = new SuspensionNotices({ loop, delivery });
+    const suspensionNotices = new SuspensionNotices({ loop, table, hosts, delivery });
     this.suspensionNotices = suspensionNotices;
     this.waiting = new WaitNotices(
       loop.core,

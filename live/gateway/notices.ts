@@ -52,6 +52,7 @@ export class Notices {
         const known = hosts.get(host);
         if (known === undefined) return;
         known.gpuReport = notice.gpuReport;
+        known.driverError = notice.driverError;
         reportGpuMemory(loop, known);
         const unfit = (notice.unfitGpus ?? []).filter((each) => isExcluding(loop, known, each));
         excludeUnfit(this.#options, known, unfit);

@@ -148,7 +148,7 @@ export class FoldedOutputs {
         : output,
     );
     if (this.#leftOut === 0) return all;
-    const note = `[nbos] ${this.#leftOut} later outputs of this cell were too large to be kept.\n`;
+    const note = `NotebookOS: ${this.#leftOut} later outputs of this cell were too large to be kept.\n`;
     return [...all, { output_type: 'stream', name: 'stderr', text: note }];
   }
 

@@ -163,6 +163,7 @@ const HEALTH: Board = {
       ['nbos_gpus', 'in service'],
       ['nbos_gpus_committed', 'bound to cells'],
       ['sum(nbos_host_gpus_unfit)', 'failed, or used by another program'],
+      ['sum(nbos_host_driver_unreadable)', 'hosts that cannot read their driver'],
     ),
     graph(
       {

@@ -65,6 +65,16 @@ groups:
             `nbos hosts` shows the error of the renting program, such as expired credentials. The
             gateway keeps trying. Meanwhile, delete the machines in your cloud's console.
 
+      - alert: NbosGpuDriverUnreadable
+        expr: nbos_host_driver_unreadable > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Host {{ $labels.host }} cannot read its GPU driver, so no notebook there gives way."
+          runbook: >-
+            `nbos hosts` shows the driver's error. After a driver update, empty the host with
+            `nbos hosts drain {{ $labels.host }}` and reboot it. If `nvidia-smi` works on the host itself, restart the agent.
+
       - alert: NbosGpuOutOfUse
         expr: nbos_host_gpus_unfit > 0
         for: 5m

@@ -415,6 +415,8 @@ export type AgentNotice =
       unfitGpus?: readonly UnfitGpu[];
       /** Sent by hosts with real GPUs, from version 0.5.0 on. */
       gpuReport?: GpuReport;
+      /** what the GPUs' driver says instead of answering; absent before 0.8.0 */
+      driverError?: string;
       /** The hosts from which this one gets no messages. Absent if none, and before 0.7.0. */
       unheard?: readonly string[];
       /** The agent is shutting down and wants its kernels moved to other hosts. */

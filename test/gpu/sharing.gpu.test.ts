@@ -83,7 +83,10 @@ onPretend(test, 'a cell that does not fit is told the sizes, and chores do not w
   for (const chore of ['1 + 1', '!ls', '%pip --version', '!nvidia-smi --query-gpu=name'])
     await bob.printed(chore);
   const cell = lab.start(bob, 'tiny.step()');
-  await lab.untilShown(cell, /It needs 3\.\d GB of GPU memory, and 1\.\d GB of 8.0 GB are free/);
+  await lab.untilShown(
+    cell,
+    /It needs 3\.\d GB of GPU memory, and others leave it 1\.\d GB of 8.0 GB/,
+  );
   await stop();
   assert.is((await cell.done)['status'], 'ok');
 });

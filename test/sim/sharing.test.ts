@@ -295,7 +295,7 @@ test('an explanation names the slowdown, and the memory that a cell waits for', 
   assert.match(await (await run(BESIDE_TRAINING, 5)).explain(1, 1), 'slowed 11000');
   assert.match(
     await (await run(BESIDE_TRAINING, 14)).explain(1, 1),
-    'it needs at least 14.5 GB, and other notebooks leave 8.8 GB of GPU 0',
+    'It needs 14.5 GB of GPU memory, and others leave it 8.8 GB of 24.0 GB.',
   );
 });
 

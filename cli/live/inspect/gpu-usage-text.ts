@@ -44,6 +44,7 @@ function usedText(gpu: NamedGpu): string {
 }
 
 function rowOf(holder: NamedHolder, state: string): string[] {
-  const { user = '', memoryMb } = holder;
+  const { user = '' } = holder;
+  const memoryMb = holder.neededMb ?? holder.memoryMb;
   return [user, whatText(holder), memoryMb === 0 ? '' : gbText(memoryMb), state];
 }

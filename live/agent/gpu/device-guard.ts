@@ -99,6 +99,7 @@ export class DeviceGuard {
         gpu !== undefined &&
         claim !== undefined &&
         (shared.askForCaches(kernel, gpu) || shared.mustWait(kernel, gpu, claim));
+      if (waitsForCalm) gpus.keepRoom(kernel, gpu!, claim!);
       return waitsForCalm;
     };
     const givesCache = (): void => {
@@ -134,7 +135,7 @@ export class DeviceGuard {
       },
       isShared: () => shared.leaseOf(kernel) !== undefined,
       isMetered: () => this.#meter.listsProcesses,
-      isDriverFailing: () => this.#meter.isFailing,
+      isDriverFailing: () => this.#meter.driverError !== undefined,
       limitMb: (asksForRoom) => shared.limitMb(kernel, asksForRoom && !parking.whyNoRoom),
       neighboursMb: () => shared.neighboursMb(kernel),
       stuckMb: () => shared.stuckMb(kernel),
@@ -188,7 +189,7 @@ export class DeviceGuard {
         return false;
       },
       release: (cell) => {
-        gpus.requests.withdraw(kernel);
+        gpus.withdraw(kernel);
         const stays = shared.leaseOf(kernel) !== undefined && resident().length > 0;
         const ids = gpus.release(kernel, cell);
         if (ids.length > 0) {
@@ -221,7 +222,7 @@ export class DeviceGuard {
         mustWait(gpus.keptBy(kernel)?.cards[0], claim)
           ? undefined
           : gpus.reclaim(kernel, cell, claim),
-      withdraw: () => gpus.requests.withdraw(kernel),
+      withdraw: () => gpus.withdraw(kernel),
       open:
         this.#access &&
         (async (pid, ids) => {
@@ -288,11 +289,15 @@ export class DeviceGuard {
   }
 
   /** Returns the GPUs' memory for a heartbeat, and starts a reading or a trial that is due. */
-  report(host: HostMemory | undefined): { gpuReport?: GpuReport } {
+  report(host: HostMemory | undefined): { gpuReport?: GpuReport; driverError?: string } {
     this.#parking.poll();
     const { gpuReport } = this.#sizes.report(host);
     const { status: parking, whyNoRoom } = this.#parking;
-    return gpuReport === undefined ? {} : { gpuReport: { ...gpuReport, parking, whyNoRoom } };
+    const { driverError } = this.#meter;
+    return {
+      ...(gpuReport && { gpuReport: { ...gpuReport, parking, whyNoRoom } }),
+      ...(driverError !== undefined && { driverError }),
+    };
   }
 
   /** Ends a trial of parking that is under way. */

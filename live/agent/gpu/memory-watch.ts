@@ -10,6 +10,7 @@ import type { GpuMeter } from './ledger/gpu-meter.ts';
 import type { HostGpus } from './ledger/host-gpus.ts';
 import { keepReserve } from './ledger/reserve.ts';
 import type { SharedGpus } from './ledger/shared-gpus.ts';
+import { DRIVER_OF_HOST } from './nvidia.ts';
 
 /** Interval of memory readings while a cell runs on a shared GPU. Otherwise it is `gpuLookMs`. */
 const READ_MS = 400;
@@ -96,8 +97,12 @@ export class MemoryWatch {
     const users = permissions.users();
     const moves = this.#moves;
     const startedAt = performance.now();
-    // The poll of GPU use already logs a failing driver.
-    meter.record(await access?.read?.(users).catch(() => undefined));
+    try {
+      meter.record((await access?.read?.(users)) ?? []);
+    } catch (error) {
+      // The poll of GPU use already logs a failing driver.
+      meter.recordFailure((error as Error).message.replace(DRIVER_OF_HOST, ''));
+    }
     if (!meter.isCurrent) return;
     gpus.measured(meter.gpus(), shared.isInUse ? this.#parkableMb : undefined);
     const hasMoved = moves !== this.#moves;

@@ -222,10 +222,12 @@ export function linesOf(text: string): string[] {
   return text.split('\n').filter((line) => line.trim() !== '');
 }
 
+export const DRIVER_OF_HOST = 'the NVIDIA driver of this host: ';
+
 export function unusable({ program }: NvidiaPlaces, reason: string): NbosError {
   return new NbosError(
     'gpu-unusable',
-    `the NVIDIA driver of this host: ${program}: ${reason}`,
+    `${DRIVER_OF_HOST}${program}: ${reason}`,
     'After a driver update, reboot. Otherwise run `nvidia-smi` by hand, or leave its GPUs out with --gpus-per-host 0 (gpusPerHost in a site file).',
   );
 }

@@ -67,7 +67,8 @@ function withShortReply(cell: DecidedCell): DecidedCell {
   const whole = bytesOf(entry.reply.content);
   const field = (name: string): string | undefined => readField(whole, name)?.slice(0, NAME_CHARS);
   const [status = 'ok', ename, evalue = ''] = ['status', 'ename', 'evalue'].map(field);
-  const note = "[nbos] This reply's details were left out: its host's report exceeded reportBytes.";
+  const note =
+    "NotebookOS: this reply's details were left out: its host's report exceeded reportBytes.";
   const content = JSON.stringify({
     status,
     execution_count: count,

@@ -12,10 +12,13 @@ import type { Hosts } from '../hosts/hosts.ts';
 import type { Provisioning } from '../hosts/provisioning.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-import { hintsOf } from '../kernels/request.ts';
+import { hintsOf, sourceOf } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import type { Quotas } from '../users/quotas.ts';
 import { startsWithoutGpus, type TakeGpus } from './on-demand.ts';
+
+/** A cell plainly uses a GPU if its code, or what the check of its code has found, says so. */
+const NAMES_GPU = /cuda|\bgpus?\b|looked for one/i;
 
 export interface AllowanceOptions extends Uses<'loop' | 'expected'> {
   hosts: Hosts;
@@ -96,7 +99,7 @@ export class Allowance {
     if (hintsOf(submit).gpus !== undefined) return '';
     const why = gpuReason ? `This cell takes a GPU, because ${gpuReason}. ` : '';
     // The advice below is for a cell that may have been given its GPU by mistake.
-    if (gpuReason?.includes('on a GPU')) return why.trimEnd();
+    if (NAMES_GPU.test(`${gpuReason} ${sourceOf(submit).code}`)) return why.trimEnd();
     return `${why}If this cell needs neither a GPU nor a variable on one, interrupt it and begin it with %%gpus 0.`;
   }
 

@@ -7,19 +7,25 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import { isCounted, jobSharingOf, sourceOf, wantsWholeGpus } from '../kernels/request.ts';
 import { type CodeOutcome, mayBeForMemory, Repeats } from './repeats.ts';
 
+type Terms = Pick<CellSubmitted, 'wholeGpus' | 'repeat' | 'sweep' | 'leavesGpu'>;
+
 /** Tells the scheduler on what terms a cell or job shares a GPU. */
 export class SharingTerms {
   readonly #repeats = new WeakMap<LiveKernel, Repeats>();
+  /** the kernels whose next GPU cell goes to the free GPU that their user was told of */
+  readonly #leaving = new WeakSet<LiveKernel>();
 
-  of(kernel: LiveKernel, { submit }: Cell): Pick<CellSubmitted, 'wholeGpus' | 'repeat' | 'sweep'> {
+  of(kernel: LiveKernel, { submit }: Cell): Terms {
     if (kernel.isJob) return jobSharingOf(submit) ?? { wholeGpus: true };
     if (wantsWholeGpus(kernel.meta, submit)) return { wholeGpus: true };
     const repeat = this.#repeats.get(kernel)?.repeatOf(sourceOf(submit).code);
-    return repeat === undefined ? {} : { repeat };
+    return { ...(repeat && { repeat }), ...(this.#leaving.has(kernel) && { leavesGpu: true }) };
   }
 
   answered({ sharesGpus, sessions }: State, kernel: LiveKernel, cell: Cell): void {
     if (!sharesGpus || kernel.isJob || cell.attempt === 0) return;
+    if (cell.knowsOfFreeGpu && cell.wasInterrupted) this.#leaving.add(kernel);
+    else if (cell.devices.length > 0) this.#leaving.delete(kernel);
     const usesCuda = cell.usesCuda || Boolean(sessions[kernel.session]?.gpuUse?.neededMb);
     const outcome = outcomeOf(cell, usesCuda && cell.devices.length > 0);
     if (isCounted(cell.submit)) kernel.own.line.lacksGpuMemory = outcome === 'lacked-memory';

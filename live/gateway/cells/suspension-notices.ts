@@ -1,18 +1,20 @@
 import { formatDuration } from '../../../core/config/duration.ts';
 import { type Execution, isLeasedLate, stoodStillMs } from '../../../core/state/execution.ts';
-import type { State } from '../../../core/state/state.ts';
+import { FREE_GPU_ADVICE } from '../../../core/wait-text.ts';
 import { workOf } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import type { Hosts } from '../hosts/hosts.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { isInteractive } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import { executionOf } from './core-terms.ts';
-import { outlookOf } from './outlook.ts';
+import { waitReason } from './wait-reason.ts';
 
-export interface SuspensionNoticesOptions extends Uses<'loop'> {
+export interface SuspensionNoticesOptions extends Uses<'loop' | 'table'> {
+  hosts: Hosts;
   delivery: Delivery;
 }
 
@@ -47,6 +49,8 @@ const NETWORK_ERROR = /time.?out|timed out|deadline|connect|broken.?pipe|incompl
 export class SuspensionNotices {
   readonly #options: SuspensionNoticesOptions;
   readonly #told = new WeakMap<Cell, Told>();
+  /** the running cells under which a notice says that another GPU is free */
+  readonly #advised = new WeakSet<Cell>();
 
   constructor(options: SuspensionNoticesOptions) {
     this.#options = options;
@@ -54,24 +58,27 @@ export class SuspensionNotices {
 
   /** Why a suspended cell waits, in sentences. Empty for any other cell. */
   linesOf(cell: Cell): string[] {
-    const { loop } = this.#options;
+    const { loop, table, hosts } = this.#options;
     const execution = executionOf(loop, cell);
     const turn = execution?.turn;
     if (execution === undefined || turn?.pause === undefined) return [];
     const ms = loop.now() - suspendedSince(cell, execution);
-    if (isForMemory(execution)) return memoryLines(loop.core.state, execution, ms);
-    const since = isLeasedLate(execution)
-      ? `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`
-      : `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
-    if (execution.state === 'running') return [since, 'It is getting its GPUs back.'];
+    const report = execution.state === 'suspended' ? loop.core.whyWaits(execution) : undefined;
+    const holders = report?.cause === 'running-cells' ? ' that other cells hold' : '';
+    let since = `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
+    if (isForMemory(execution))
+      since = `NotebookOS: waiting ${secondsIn(ms)} so far for GPU memory${holders}.`;
+    else if (isLeasedLate(execution))
+      since = `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`;
+    if (execution.state === 'running')
+      return [
+        since,
+        isForMemory(execution) ? 'It is getting that memory.' : 'It is getting its GPUs back.',
+      ];
     if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
-    if (turn.prompt === 'open')
-      return [since, 'Its GPUs are lent out while it waits for you. Respond to ask for them back.'];
-    if (execution.state === 'suspending') return [since, 'It is giving way to another notebook.'];
-    if (!execution.isOverQuota)
-      return [since, outlookOf(loop.core.state, execution)].filter(Boolean);
-    const why = 'Your other cells have all the GPUs that you may hold at once.';
-    return [since, why];
+    if (report === undefined) return [since, 'It is giving way to another notebook.'];
+    const why = waitReason(report, table.bySession(execution.session)!, hosts);
+    return [since, why, this.#shouldStartAgain(execution) ? FREE_GPU_ADVICE : ''].filter(Boolean);
   }
 
   /** Whether the notice under the cell says that the cell is suspended. */
@@ -83,6 +90,9 @@ export class SuspensionNotices {
   /** Updates the notice under the cell, and moves it below any newer output. */
   update(kernel: LiveKernel, cell: Cell, execution: Execution): void {
     const { suspensions, turn, state } = execution;
+    const isAdvised = this.#shouldStartAgain(execution);
+    if (isAdvised) cell.knowsOfFreeGpu = true;
+    this.#advise(kernel, cell, isAdvised && turn?.pause === undefined);
     if (suspensions === 0 || turn === undefined || state === 'suspending') return;
     const now = this.#options.loop.now();
     const told = this.#told.get(cell);
@@ -96,7 +106,8 @@ export class SuspensionNotices {
     const sinceMs = told?.stoppedAt === stoppedAt ? now - told.at : Number.POSITIVE_INFINITY;
     if (sinceMs < 1_000 || (isForMemory(execution) && now - stoppedAt < MIN_MEMORY_WAIT_MS)) return;
     const [head, ...rest] = this.linesOf(cell);
-    const text = `${rest.join(' ')}\n${isForMemory(execution) ? MEMORY_ADVICE : CAUTION}`;
+    const usual = isForMemory(execution) ? MEMORY_ADVICE : CAUTION;
+    const text = rest.at(-1) === FREE_GPU_ADVICE ? rest.join('\n') : `${rest.join(' ')}\n${usual}`;
     const after = kernel.line.lastOutput;
     const isLast = told?.after === after;
     // If only the duration has changed, update less often the longer the suspension lasts.
@@ -116,8 +127,31 @@ export class SuspensionNotices {
     this.#send(kernel, cell, id, `${head} ${text}`, isLast);
   }
 
+  #shouldStartAgain(execution: Execution): boolean {
+    const { loop, table } = this.#options;
+    return loop.core.shouldStartAgain(execution, (session) => {
+      const kernel = table.bySession(session);
+      const cell = kernel?.running;
+      return (
+        cell !== undefined && !kernel!.isJob && kernel!.holds === '' && isInteractive(cell.submit)
+      );
+    });
+  }
+
+  /** Shows or empties the advice under a cell that runs while another one is paused for it. */
+  #advise(kernel: LiveKernel, cell: Cell, applies: boolean): void {
+    if (applies === this.#advised.has(cell)) return;
+    if (applies) this.#advised.add(cell);
+    else this.#advised.delete(cell);
+    const text = applies
+      ? `NotebookOS: this cell takes turns with another one. ${FREE_GPU_ADVICE}`
+      : '';
+    this.#send(kernel, cell, `nbos-free-gpu-${cell.cell}`, text, !applies);
+  }
+
   /** Call before the cell's reply. Adds a hint to an error that a suspension may have caused. */
   ended(kernel: LiveKernel, cell: Cell): void {
+    this.#advise(kernel, cell, false);
     const told = this.#told.get(cell);
     if (told === undefined) return;
     const now = this.#options.loop.now();
@@ -156,12 +190,6 @@ function suspendedSince({ beforeAdoption }: Cell, { turn }: Execution): number {
 
 function isForMemory({ turn, reason }: Execution): boolean {
   return turn?.awaitedMb !== undefined || reason === 'waited-for-memory';
-}
-
-function memoryLines(state: State, execution: Execution, ms: number): string[] {
-  const since = `NotebookOS: waiting ${secondsIn(ms)} so far for GPU memory that other cells hold.`;
-  if (execution.state === 'running') return [since, 'It is getting that memory.'];
-  return [since, outlookOf(state, execution)].filter(Boolean);
 }
 
 function resumedText(kernel: LiveKernel, cell: Cell, execution: Execution, now: number): string {

@@ -1,13 +1,6 @@
-import { awaitsPinned } from '../../../core/allocation/election.ts';
-import { awaitsOwnGpu, shutOut } from '../../../core/gpus/own-gpu.ts';
 import { isApart } from '../../../core/hosts/admission.ts';
 import type { Core } from '../../../core/scheduler.ts';
-import { type Execution, isUnderWay } from '../../../core/state/execution.ts';
-import { processIn } from '../../../core/state/gpu.ts';
 import { gpuTypeText, isOfGpuType } from '../../../core/state/gpu-types.ts';
-import { devicesOf } from '../../../core/state/host.ts';
-import type { Session } from '../../../core/state/session.ts';
-import type { State } from '../../../core/state/state.ts';
 import { gpusText } from '../../../core/text.ts';
 import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
 import { workOf } from '../../api/job-types.ts';
@@ -27,8 +20,7 @@ import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
 import { concernsJobs, isWarning, noticeText } from '../kernels/pending-notices.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
-import { memoryWait, sweepWait } from './memory-wait.ts';
-import { outlookOf } from './outlook.ts';
+import { waitReason } from './wait-reason.ts';
 
 const POLL_MS = 500;
 const PROCESS_LOST: readonly AbortReason[] = ['executor-died', 'host-lost', 'fenced'];
@@ -117,7 +109,9 @@ export class WaitNotices {
       else if (this.#said.get(first)?.kind === 'cut-off')
         this.#send(kernel, first, backText(kernel));
       else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
-      else if (this.#said.get(running)?.kind === 'waiting') this.#sayStarted(kernel, running);
+      // Until its code begins, a cell that has GPUs may still wait for room on them.
+      else if (this.#said.get(running)?.kind === 'waiting' && running.inputShown)
+        this.#sayStarted(kernel, running);
     }
     if (this.#kernels.size > 0) return;
     clearInterval(this.#timer);
@@ -187,7 +181,7 @@ export class WaitNotices {
     this.#delivery.broadcast(kernel, withKind(message, kind), cell.cell);
   }
 
-  /** Shows how long a cell that has started had to wait, and any pending notice of its kernel. */
+  /** Shows any pending notice of the kernel whose cell has started. */
   started(kernel: LiveKernel, cell: Cell): void {
     const { notices } = kernel;
     // A cell that an earlier gateway has started may lose its host too.
@@ -218,7 +212,7 @@ export class WaitNotices {
       const text = `NotebookOS: the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its variables${except}.${lost}${why}`;
       this.#send(kernel, cell, text);
       this.#woke.set(cell, text);
-    } else if (cell.noticed) this.#sayStarted(kernel, cell);
+    }
     notices.slept(false);
   }
 
@@ -243,19 +237,14 @@ export class WaitNotices {
     };
   }
 
-  #outlookOf({ session }: LiveKernel): string[] {
+  #outlookOf(kernel: LiveKernel): string[] {
     const { state } = this.#core;
-    const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
+    const execution = state.executions.slots[state.sessions[kernel.session]?.active ?? -1];
     if (execution?.state !== 'gpu-wait') return [];
-    if (execution.wait?.reason === 'policy')
-      return [`The site's policy "${state.policy.name}" lets it wait, although a GPU has room.`];
-    const pacing = sweepWait(state, execution);
-    if (pacing !== '') return [pacing];
     return [
-      memoryWait(state, this.#hosts, execution),
+      waitReason(this.#core.whyWaits(execution), kernel, this.#hosts),
       this.#hostNotices.renting(),
       ...unfitNotices(this.#hosts.all()),
-      outlookOf(state, execution),
     ].filter(Boolean);
   }
 
@@ -313,15 +302,10 @@ export class WaitNotices {
     if (kernel.notices.hasSlept && kernel.front() === undefined)
       return { lead: '', why: 'the kernel is waking up from hibernation.' };
     if (execution?.state === 'gpu-wait') {
-      // A kernel process that cannot be restarted is tied to its current GPUs on this host, so
-      // explain that instead of showing a position in the queue.
-      const last = session!.replicas[session!.lastReplica];
-      const own =
-        last?.state === 'ready' ? shutOut(state, last, execution.need.gpuMillis) : undefined;
-      const isInTheWay = own?.canRestart === false || isKeptFromGpus(state, session!, execution);
-      const pin = isInTheWay && kernel.holds ? `${WAITS_FOR_PIN}${kernel.holds}.` : undefined;
-      const isTied = own?.canRestart === false || awaitsOwnGpu(state, session!, execution);
-      if (isTied && isOwnGpuBusy(state, session!))
+      const { mustStay, awaitsOwnGpus } = this.#core.whyWaits(execution);
+      const pin = mustStay && kernel.holds ? `${WAITS_FOR_PIN}${kernel.holds}.` : undefined;
+      // A place in the queue would mislead, since only these GPUs will do.
+      if (awaitsOwnGpus)
         return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);
       const kind = execution.gpuType && ` ${gpuTypeText(execution.gpuType)}`;
       const trouble = replicaTrouble(kernel);
@@ -365,22 +349,6 @@ function replicaTrouble({ members }: LiveKernel): string | undefined {
     if (position?.startFailure !== undefined)
       return `It cannot run on ${host}: ${position.loading ?? position.startFailure}`;
   return undefined;
-}
-
-/** Whether a cell really runs on the GPUs of the kernel's process. They may also be out of use. */
-function isOwnGpuBusy({ hosts, executions }: State, { replicas, lastReplica }: Session): boolean {
-  const { host = -1, container = -1 } = replicas[lastReplica] ?? {};
-  const own = (hosts[host] && processIn(hosts[host], container)?.devices) ?? 0;
-  return executions.slots.some(
-    (each) => isUnderWay(each) && each.host === host && (devicesOf(each) & own) !== 0,
-  );
-}
-
-/** Whether the cell waits for its pinned process while another host has enough idle GPUs. */
-function isKeptFromGpus(state: State, session: Session, execution: Execution): boolean {
-  const hasRoom = (host: number): boolean =>
-    state.hosts[host]!.idle.gpuMillis >= execution.need.gpuMillis;
-  return awaitsPinned(state, session, execution) && state.up.some(hasRoom);
 }
 
 /** The progress text of a process that is slow to load the variables for a cell, or ''. */

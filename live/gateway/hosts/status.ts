@@ -24,6 +24,7 @@ export function hostStatus(
   const unguardedGpus = hello && (hello.unguardedGpus ?? host.vitals?.unguardedGpus);
   const rental = controlPlane.provisioning.rentals?.get(id);
   const { parking, whyNoRoom } = (state !== 'down' && host.gpuReport) || {};
+  const driverError = state === 'down' ? undefined : host.driverError;
   const differences = showsErrors
     ? [
         ...controlPlane.gaps.differenceOf(host),
@@ -41,7 +42,8 @@ export function hostStatus(
     ...(hello?.gpuModels && { gpuModels: hello.gpuModels }),
     ...(host.gpuReport?.isStale === false &&
       state !== 'down' && { gpuMemory: host.gpuReport.gpus }),
-    ...(parking && { parking }),
+    ...(driverError !== undefined && { driverError }),
+    ...(parking && driverError === undefined && { parking }),
     ...(whyNoRoom && controlPlane.loop.core.state.sharesGpus && { whyNoRoom }),
     gpusCommitted: allocated === undefined ? 0 : allocated.allocated.gpuMillis / 1000,
     ...(allocated === undefined ? {} : gpusOf(controlPlane.loop.core.state, allocated)),
@@ -63,6 +65,7 @@ export function hostStatus(
       (rental === undefined || rental.state === 'running' || number !== -1) &&
         noteOf(controlPlane, host, state, replicas),
       state === 'failing' && failureNote(controlPlane, host, showsErrors),
+      driverError && `cannot read its GPU driver: ${driverError}`,
       unfitNote(host),
       diskNote(controlPlane, host),
       number !== -1 && memoryNote(host),
@@ -72,6 +75,14 @@ export function hostStatus(
     ...(unguardedGpus === undefined ? {} : { unguardedGpus }),
     ...(differences.length > 0 && { differences }),
   };
+}
+
+/** The fault of a host that cannot read its driver, for the health summary. */
+export function driverProblem({ id, driverError }: HostStatus): { what: string; advice: string }[] {
+  if (driverError === undefined) return [];
+  const what = `Host ${id} cannot read its GPU driver: ${driverError}.`;
+  const advice = `No notebook there gives way, so cells may wait. After a driver update, run "nbos hosts drain ${id}" and reboot. If nvidia-smi works on the host itself, restart the agent.`;
+  return [{ what, advice }];
 }
 
 function rentalNote({ provisioning, hosts }: ControlPlane, { host, state, since }: Rental): string {

@@ -103,6 +103,8 @@ export interface Cell {
 
   /** why the cell's executor has asked for GPUs, as a clause */
   gpuReason?: string;
+  /** its user was told that another GPU is free */
+  knowsOfFreeGpu?: true;
   /** the requesting client, while it is connected */
   link: ClientLink | undefined;
   /** performance.now() when this gateway learned of the cell */

@@ -171,6 +171,9 @@ function hostGauges({ registry, loop, hosts }: MetricsOptions): void {
     ({ memory }) => (memory?.availableMb ?? -1) * BYTES_PER_MB,
   );
   gauge('gpus', 'GPUs', ({ hello }) => hello?.gpus ?? 0);
+  gauge('driver_unreadable', '1 for a host whose agent cannot read the GPU driver', (host) =>
+    Number(host.driverError !== undefined),
+  );
   gauge('gpus_unfit', 'GPUs that failed or that another program uses', ({ unfit }) => unfit.size);
   gauge('gpus_committed', 'GPUs bound to cells', ({ number }) => {
     const allocated = loop.core.state.hosts[number];

@@ -95,7 +95,7 @@ function tooLarge(
   if (channel === 'iopub')
     return note(
       message,
-      `[NotebookOS] ${why} "nbos output KERNEL --into FILE.ipynb" writes it into a notebook.\n`,
+      `NotebookOS: ${why} "nbos output KERNEL --into FILE.ipynb" writes it into a notebook.\n`,
     );
   const content = { status: 'error', ename: 'MessageTooLarge', evalue: why, traceback: [why] };
   return { ...message, content: Buffer.from(JSON.stringify(content)), buffers: [] };

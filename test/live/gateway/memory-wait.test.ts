@@ -1,5 +1,7 @@
 import * as assert from 'uvu/assert';
+import { clusterUsage } from '../../../core/gpus/usage.ts';
 import { shared } from '../../../core/policies/shared.ts';
+import { driverProblem, hostStatus } from '../../../live/gateway/hosts/status.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -20,7 +22,11 @@ const OPTIONS: KitOptions = {
   policy: shared,
   config: { gpusPerHost: 1, replicas: 1, timeSliceMs: 3_600_000 },
 };
+const ADVICE = /Another GPU is free/;
 let kit: Kit;
+
+const texts = ({ received }: Client): string[] =>
+  received.map(({ content }) => JSON.stringify(content));
 
 test.after.each(() => {
   kit.controlPlane.loop.core.check();
@@ -54,6 +60,68 @@ test('is told why, stays on its GPU, and continues when the memory is free', asy
   assert.is((await client.reply(cell))['status'], 'ok');
   assert.match(notices(), /this cell waited \d+ s for GPU memory/);
 });
+
+test('is listed with all the memory that it needs', async () => {
+  await crowded();
+  const { state } = kit.controlPlane.loop.core;
+  assert.is(clusterUsage(state, state.now).waiting[0]!.neededMb, 7_000);
+});
+
+test("is told of a driver that its host cannot read, as are the host's status and the summary", async () => {
+  const { notices } = await crowded();
+  const { controlPlane } = kit;
+  const notice = controlPlane.notice.bind(controlPlane);
+  const driverError = 'Driver/library version mismatch';
+  controlPlane.notice = (host, said, frames) =>
+    notice(host, said.t === 'agent-beat' ? { ...said, driverError } : said, frames);
+  await pause(3_000);
+  assert.match(notices(), /Host h1 cannot read its GPU driver.*version mismatch/);
+  const status = hostStatus(controlPlane, controlPlane.hosts.get('h1')!);
+  assert.match(status.note, driverError);
+  assert.match(driverProblem(status)[0]!.what, driverError);
+});
+
+/** Ann's and Bob's notebooks are on one GPU, and Cy's idle one is on the other. */
+async function besideIdleGpu(timeSliceMs: number) {
+  kit = startKit({ ...OPTIONS, config: { gpusPerHost: 2, replicas: 1, timeSliceMs } });
+  const sizesMb = [1_000, 2_000, 1_000];
+  kit.agents.installGpus({
+    sizesMb: { h1: [8_000, 8_000] },
+    parkableMb: 90_000,
+    drawModelMb: () => sizesMb.shift() ?? 3_000,
+  });
+  const open = async () => {
+    const id = await create(kit);
+    const client = new Client(id).attach(kit.controlPlane, id);
+    await client.reply(client.run(`${USES_GPU}print 1`));
+    await pause(2_000);
+    const gpu = (): number => kit.agents.kept.get(`h1 ${id}`)!.cards[0]!;
+    return { id, client, gpu, isAdvised: () => ADVICE.test(JSON.stringify(texts(client))) };
+  };
+  const [ann, , bob] = [await open(), await open(), await open()];
+  assert.is(ann.gpu(), bob.gpu());
+  ann.client.run(`${USES_GPU}hang`, { cellId: 'a' });
+  await pause(30_000);
+  const cell = bob.client.run(`${USES_GPU}slow 9000000 7000`, { cellId: 'a' });
+  await pause(10_000);
+  return { ann, bob, cell };
+}
+
+for (const [when, timeSliceMs] of [
+  ['waits', 3_600_000],
+  ['has its turn', 2_000],
+] as const)
+  test(`that has run least, and ${when}, is told of a free GPU, and goes there when run again`, async () => {
+    const { ann, bob, cell } = await besideIdleGpu(timeSliceMs);
+    assert.equal([ann.isAdvised(), bob.isAdvised()], [false, true]);
+    await kit.controlPlane.kernels.interrupt(bob.id);
+    await bob.client.reply(cell);
+    await pause(1_000);
+    bob.client.run(`${USES_GPU}hang`);
+    await pause(3_000);
+    assert.is.not(bob.gpu(), ann.gpu());
+    assert.is(kit.controlPlane.loop.core.state.queue.size, 0);
+  });
 
 test('ends at an interrupt, and suspends nobody for that', async () => {
   const { bob, client, cell } = await crowded();

@@ -198,7 +198,11 @@ test('a waiting cell says what helps, and the toolbar follows every state', asyn
   await client.reply(large);
   (await notebook()).client.run('hang');
   await until(() => kit.agents.runs.size === 4, 'no GPU is free');
-  assert.match(await lineOf(client.run('print 1', { cellId: 'b' })), /begin it with %%gpus 0/);
+  const small = client.run('print 1', { cellId: 'b' });
+  assert.match(await lineOf(small), /begin it with %%gpus 0/);
+  await kit.controlPlane.kernels.interrupt(id);
+  await client.reply(small);
+  assert.not.match(await lineOf(client.run('model.cuda()', { cellId: 'c' })), '%%gpus 0');
 });
 
 test('a cell does not wait "for a new host" where hosts merely could join', async () => {

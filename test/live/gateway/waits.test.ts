@@ -108,7 +108,7 @@ test('a heavy user is told so, by a notice that changes no decision', async () =
   await training('bob');
   await pause(2_000);
   const [text] = ann.shown();
-  assert.match(text!, 'You have used more GPU time lately than the user who is running.');
+  assert.match(text!, 'You have used more GPU time lately than a user who is running.');
   assert.is(text!.split('\n').length, 2);
   const { core } = kit.controlPlane.loop;
   const before = core.snapshot();
@@ -124,7 +124,7 @@ for (const [user, hint, config, policy, expected] of [
   ['bob', '', {}, notebookos, /keep their GPUs until they end\./],
   ['bob', 'background', {}, fair, /would otherwise be idle\./],
   ['bob', '', { userPriorities: { ann: 1 } }, fair, /lower priority/],
-  ['ann', '', {}, fair, /Your other cells or jobs have the GPUs/],
+  ['ann', '', {}, fair, /may finish its time slice first/],
 ] as const)
   test(`it reads ${expected.source}`, async () => {
     start(config, { policy, witness: ({ quotas }) => ({ observers: [quotas.observe] }) });
@@ -133,6 +133,14 @@ for (const [user, hint, config, policy, expected] of [
     await pause(3_000);
     assert.match(waiting.shown()[0]!, expected);
   });
+
+test('a cell that has given way to its own user is told so', async () => {
+  start({ timeSliceMs: 2_000 }, { witness: ({ quotas }) => ({ observers: [quotas.observe] }) });
+  const first = await training('ann');
+  await training('ann');
+  await pause(5_000);
+  assert.match(first.shown()[0]!, 'Your other cells or jobs have the GPUs.');
+});
 
 for (const laterMs of [1_000, 31_000])
   test(`the notice follows the output; an error comes ${laterMs} ms after the resumption`, async () => {

@@ -28,6 +28,27 @@ function fakeAccess(used: Record<string, readonly number[]>, said: string[]): Gp
   };
 }
 
+test('room that is made for a cell belongs to that cell', () => {
+  const gpus = new HostGpus(1, { memoryMb: [8_000], contextMb: 0, parkedMb: 90_000 });
+  gpus.measured([{ memoryMb: 8_000, outsideMb: 0, isExclusive: false }]);
+  const asking = (needMb: number) => ({ ...shareOf(0), claim: { needMb, spareMb: 0 } });
+  for (const kernel of ['ann', 'bob']) {
+    gpus.bind(kernel, [0]);
+    gpus.describe(kernel, { usedMb: 3_500, canPark: true });
+  }
+  const asked = (by: string): string[] => gpus.requests.askedBy(by).map(({ kernel }) => kernel);
+  assert.is(gpus.take('first', 1, [0], asking(3_500)), 'busy');
+  assert.equal(asked('first'), ['ann']);
+  gpus.parked('ann');
+  assert.is(gpus.take('second', 1, [0], asking(3_500)), 'busy');
+  assert.equal(asked('second'), ['bob']);
+  assert.equal(gpus.take('first', 1, [0], asking(3_500)), [0]);
+  assert.is(gpus.requests.workFor('first').parkings, 1);
+  gpus.parked('bob');
+  gpus.withdraw('second');
+  assert.equal(gpus.take('third', 1, [0], asking(3_500)), [0], 'a cell that left keeps nothing');
+});
+
 test('devices are leased whole, all or none, and shared where asked', () => {
   const gpus = new HostGpus(2);
   assert.equal(gpus.take('k1', 1, [0], WHOLE), [0]);

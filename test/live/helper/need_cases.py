@@ -167,6 +167,8 @@ def main(kernel: Kernel) -> None:
         answer = kernel.ask('nbos_needs_request', {'code': code, 'onDemand': True})
         if answer['cards'] != bool(part) or part not in answer['reason']:
             print(f'{code!r}: expected {part!r}, found {answer["reason"]!r}')
+        if not part and kernel.ask('nbos_needs_request', {'code': code})['cards']:
+            print(f'{code!r}: takes a GPU only with %%gpus 0')
 
     def run_free(cells: list) -> None:
         for code in cells:

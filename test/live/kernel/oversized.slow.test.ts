@@ -80,7 +80,7 @@ raise ValueError('x' * 1_500_000)`);
 test('a huge prompt still asks for input; a message with huge headers is refused', () => {
   const [header, huge] = [newHeader('input_request', 'kernel'), { prompt: 'x'.repeat(3e6) }];
   const asked = withinLimits('stdin', messageOf({ header, content: huge }), limits)!;
-  assert.match(String(contentOf(asked)['prompt']), 'A prompt of 3.0 MB was left out');
+  assert.match(String(contentOf(asked)['prompt']), 'a prompt of 3.0 MB was left out');
   assert.is(withinLimits('iopub', messageOf({ header, parent: huge }), limits), undefined);
 });
 

@@ -12,6 +12,7 @@ tests:
       - {series: 'nbos_host_reaches_standby{host="h2"}', values: '0x600'}
       - {series: 'nbos_host_lost{host="h1"}', values: '0x600'}
       - {series: 'nbos_host_gpus_unfit{host="h1"}', values: '0x600'}
+      - {series: 'nbos_host_driver_unreadable{host="h1"}', values: '0x600'}
       - {series: 'nbos_host_disk_free_bytes{host="h1"}', values: '9e11x600'}
       - {series: 'nbos_host_loop_late_seconds{host="h1"}', values: '0.02x600'}
       - {series: 'nbos_kernels_without_majority', values: '0x600'}
@@ -31,6 +32,7 @@ tests:
       - {series: 'nbos_host_lost{host="h1"}', values: '0 1x20'}
       - {series: 'nbos_host_lost{host="h2"}', values: '0x20'}
       - {series: 'nbos_host_gpus_unfit{host="h2"}', values: '1x20'}
+      - {series: 'nbos_host_driver_unreadable{host="h2"}', values: '1x20'}
       - {series: 'nbos_host_disk_free_bytes{host="h1"}', values: '4e9x20'}
       - {series: 'nbos_host_failing{host="h1"}', values: '0x20'}
       - {series: 'nbos_host_failing{host="h2"}', values: '1x20'}
@@ -56,6 +58,7 @@ tests:
           - {labels: '{alertname="NbosStandbyGatewayDown", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosNoHosts", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosHostLost", host="h1", severity="warning"}', value: 1}
+          - {labels: '{alertname="NbosGpuDriverUnreadable", host="h2", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosGpuOutOfUse", host="h2", severity="warning"}', value: 1}
           - {labels: '{alertname="NbosDiskNearlyFull", host="h1", severity="critical"}', value: 1}
           - {labels: '{alertname="NbosHostFailing", host="h2", severity="warning"}', value: 1}

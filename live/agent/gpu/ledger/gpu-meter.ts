@@ -48,6 +48,7 @@ export class GpuMeter {
   /** False while the driver does not answer. The last reading then stays in use. */
   isCurrent = false;
   #failures = 0;
+  #error = '';
   /** Ended processes whose memory is still in use, with the outside memory before they ended. */
   #exits: { kernel: string; gpu: number; outsideMb: number; until: number }[] = [];
   /** The least that a PyTorch process here has held beyond its allocator's memory. */
@@ -57,11 +58,17 @@ export class GpuMeter {
     this.#memoryMb = memoryMb;
   }
 
-  /** Takes a reading of all GPUs, or undefined if the driver has not answered. */
-  record(readings: readonly GpuReading[] | undefined): void {
-    this.isCurrent = readings !== undefined && readings.length > 0;
-    this.#failures = readings === undefined ? this.#failures + 1 : 0;
-    if (readings === undefined) return;
+  /** Notes that the driver has not answered, and what it has said instead. */
+  recordFailure(error: string): void {
+    this.isCurrent = false;
+    this.#failures++;
+    this.#error = error;
+  }
+
+  /** Takes a reading of all GPUs. */
+  record(readings: readonly GpuReading[]): void {
+    this.isCurrent = readings.length > 0;
+    this.#failures = 0;
     this.#earlier = this.#readings;
     this.#readings = readings;
     this.#exits = this.#exits.filter(({ kernel, gpu, outsideMb, until }) => {
@@ -159,9 +166,9 @@ export class GpuMeter {
     this.#usage.delete(kernel);
   }
 
-  /** Whether the driver has stopped answering, as after an update. One failure may be chance. */
-  get isFailing(): boolean {
-    return this.#failures > 1;
+  /** The driver's error once it has stopped answering, as after an update. One failure may be chance. */
+  get driverError(): string | undefined {
+    return this.#failures > 1 ? this.#error : undefined;
   }
 
   get listsProcesses(): boolean {

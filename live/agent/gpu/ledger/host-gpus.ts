@@ -4,6 +4,7 @@ import { bookingOf, contextMbOf } from '../../../../core/gpus/booking.ts';
 import {
   type GpuProcess,
   hasCuda,
+  isOnGpu,
   isShareable,
   type MemoryClaim,
 } from '../../../../core/state/gpu.ts';
@@ -19,6 +20,9 @@ import type {
   Taken,
 } from './records.ts';
 import { Requests } from './requests.ts';
+
+/** Room stays with a cell for this long after it last asked for its lease. */
+const KEPT_ROOM_MS = 5_000;
 
 const WHOLE: Asked = { shared: false, vramMb: 0 };
 const UNKNOWN: LedgerSettings = { memoryMb: [], contextMb: 0 };
@@ -47,6 +51,8 @@ export class HostGpus {
   readonly #suspended = new Map<string, Lease>();
   /** By kernel id: the memory that its cell waits for in an allocation, with what it holds. */
   readonly #awaited = new Map<string, number>();
+  /** By kernel id, oldest first: the room that is being made for a cell which has no lease yet. */
+  readonly #kept = new Map<string, { gpu: number; needMb: number; until: number }>();
   readonly #processes = new Map<string, ProcessRecord>();
   /** by kernel: all devices ever leased to its process, and those of the latest lease */
   readonly #had = new Map<string, { all: Set<number>; latest: readonly number[] }>();
@@ -165,9 +171,41 @@ export class HostGpus {
     const isFraction = asked.shared && asked.claim === undefined;
     const fits = isFraction && gpus.every((id) => this.#choice.hasRoom(id, kernel, asked));
     if (fits || gpus.length === 0) return true;
-    const { steps, blockers } = this.plan(kernel, gpus, gpus.length > 1 ? undefined : asked.claim);
+    const claim = gpus.length > 1 ? undefined : asked.claim;
+    const { steps, blockers } = this.plan(kernel, gpus, claim);
     if (blockers.length === 0 || isFraction) this.requests.perform(kernel, steps);
+    if (claim !== undefined && blockers.length === 0 && steps.length > 0)
+      this.keepRoom(kernel, gpus[0]!, claim);
+    else this.#kept.delete(kernel);
     return !isFraction && steps.length + blockers.length === 0;
+  }
+
+  /**
+   * Books a claim for a cell that cannot have its lease yet. Otherwise cells that come later would
+   * take the memory that neighbours free for it, and it would have to ask further ones.
+   */
+  keepRoom(kernel: string, gpu: number, { needMb }: MemoryClaim): void {
+    this.#kept.set(kernel, { gpu, needMb, until: performance.now() + KEPT_ROOM_MS });
+  }
+
+  /** The kernel's cell no longer waits for others to make room. */
+  withdraw(kernel: string): void {
+    this.requests.withdraw(kernel);
+    this.#kept.delete(kernel);
+  }
+
+  /** The host with the room that is kept for cells which asked before this kernel's. */
+  #withKeptRoom(host: GpuHost<KernelOnGpus>, kernel: string): GpuHost<KernelOnGpus> {
+    let { processes } = host;
+    for (const [other, { gpu, needMb, until }] of this.#kept) {
+      if (other === kernel) break;
+      const proc = processes.find((each) => each.kernel === other) ?? { ...UNBOUND, kernel: other };
+      if (performance.now() >= until || needMb === 0) continue;
+      const cards = isOnGpu(proc) ? proc.cards : [gpu];
+      const booked = { ...proc, cards, isBusy: true, claim: { needMb, spareMb: 0 } };
+      processes = [...processes.filter((each) => each !== proc), booked];
+    }
+    return { ...host, processes };
   }
 
   /** The leases without those of cells that wait for memory, which give way like idle kernels. */
@@ -203,7 +241,7 @@ export class HostGpus {
    * allocation of this kernel must fail for them.
    */
   certainView(kernel: string, gpu: number): GpuHost<KernelOnGpus> {
-    const host = this.view([gpu]);
+    const host = this.#withKeptRoom(this.view([gpu]), kernel);
     const contextMb = contextMbOf(host.gpus[gpu] ?? {});
     const isCertain = (proc: KernelOnGpus): boolean =>
       proc.kernel === kernel || hasCuda(proc) || (proc.claim?.needMb ?? 0) > contextMb;
@@ -226,7 +264,7 @@ export class HostGpus {
     kernel: string,
     gpus: readonly number[],
     claim?: MemoryClaim,
-    host = this.view(gpus),
+    host = this.#withKeptRoom(this.view(gpus), kernel),
   ): Handover<KernelOnGpus> {
     const own = host.processes.find((each) => each.kernel === kernel) ?? { ...UNBOUND, kernel };
     const listed =
@@ -475,6 +513,7 @@ export class HostGpus {
     this.requests.forget(kernel);
     this.#suspended.delete(kernel);
     this.#awaited.delete(kernel);
+    this.#kept.delete(kernel);
   }
 
   /**

@@ -162,7 +162,7 @@ export class KernelOutputs {
 
   #gapBefore(from: number): NumberedOutput {
     const count = this.#lastLost - from + 1;
-    const text = `[nbos] ${count} output message${count === 1 ? ' was' : 's were'} lost here.\n`;
+    const text = `NotebookOS: ${count} output message${count === 1 ? ' was' : 's were'} lost here.\n`;
     const message = lossNote(text, this.#lostParent, 'nbos');
     return { seq: this.#lastLost, cell: this.#decided + 1, attempt: 0, message };
   }

@@ -139,13 +139,18 @@ def end_on_cards(reply: dict) -> None:
 def handle_needs(content: dict) -> dict:
     code = code_without_hints(content['code'])
     if not content.get('onDemand'):
-        return {'cards': max(cards_needed(REGISTRY, code), int(BACKLOG.may_need_cards(REGISTRY)))}
-    if GUARD.has_missed(code):
-        reason = 'it looked for one when it last ran'
-    else:
-        reason = why_gpu(code, lambda: activity(REGISTRY.idle_workers))
+        cards = max(cards_needed(REGISTRY, code), int(BACKLOG.may_need_cards(REGISTRY)))
+        # A cell that asks for no GPU never takes one where it would take none without asking.
+        return {'cards': cards if cards and reason_for_gpu(code) else 0}
+    reason = reason_for_gpu(code)
     cards = max(1, cards_reached(REGISTRY, names_in(code))) if reason else 0
     return {'cards': cards, 'reason': reason}
+
+
+def reason_for_gpu(code: str) -> str:
+    if GUARD.has_missed(code):
+        return 'it looked for one when it last ran'
+    return why_gpu(code, lambda: activity(REGISTRY.idle_workers))
 
 
 def handle_check(content: dict) -> dict:

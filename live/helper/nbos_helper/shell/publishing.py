@@ -56,7 +56,7 @@ def leave_out_huge_output(kernel):
         if not is_long and len(buffers) <= HELPER.output_buffers:
             return send(frames, *args, **kwargs)
         amount = '%.1f MB' % (size / 1e6) if is_long else '%d buffers' % len(buffers)
-        text = '[nbos] An output of %s was left out: it is too large to be sent.\n' % amount
+        text = 'NotebookOS: an output of %s was left out: it is too large to be sent.\n' % amount
         note = kernel.session.msg('stream', {'name': 'stderr', 'text': text}, json.loads(parent))
         return send(kernel.session.serialize(note))
 

@@ -1,0 +1,86 @@
+import { objectionTo } from '../fair-share/time-slices.ts';
+import { shutOut } from '../gpus/own-gpu.ts';
+import { stuckGpus } from '../gpus/stuck.ts';
+import { minBy } from '../min-by.ts';
+import { type Execution, isDeferred } from '../state/execution.ts';
+import { devicesOf } from '../state/host.ts';
+import { reservedAgainst } from '../state/nominations.ts';
+import { OBJECTIONS, type Objection, WAIT, type WaitReport } from '../state/plan.ts';
+import { mayPreempt, type State } from '../state/state.ts';
+import type { Candidate } from './candidates.ts';
+import { offerAt } from './offers.ts';
+import { candidatesFor, placeWithout, planFor } from './plan.ts';
+import { fewestVictims, fitIntoHostMemory, runsAt, worthTrying } from './preempt.ts';
+
+/** Asks the planner why a cell waits now, for displays. Changes nothing. */
+export function reportWait(state: State, cell: Execution): WaitReport {
+  if (cell.turn?.prompt === 'open') return { cause: 'no-gpus', objection: 'prompt' };
+  const wait = isDeferred(cell) ? WAIT.policy : planFor(state, cell);
+  if (wait.kind === 'plan') return { cause: cell.state === 'suspended' ? 'paused' : 'in-line' };
+  if (wait.reason !== 'memory' && wait.cause !== 'no-gpus') return wait;
+  const places = candidatesFor(state, cell);
+  const objection = objectionAmong(state, cell, places);
+  if (wait.reason === 'memory') {
+    const { cause, shortage } = wait;
+    const place = places.find(({ host, gpu }) => host.id === shortage.host && gpu === shortage.gpu);
+    const report = { cause, shortage, ...tiesOf(state, cell, false) };
+    const isForCells = ['running-cells', 'taken-whole', 'unshareable'].includes(cause);
+    if (!isForCells || place === undefined) return report;
+    if (objection !== undefined) return { ...report, objection };
+    // Suspending every cell would not be enough, so the cause is what would then remain.
+    const rest = offerAt(state, cell, placeWithout(state, place, runningAt(state, place)));
+    return rest.readyAt > state.now ? { ...report, cause: rest.cause } : report;
+  }
+  const ties = tiesOf(state, cell, wait.reason === 'own-gpus');
+  if (objection !== undefined) return { cause: 'no-gpus', objection, ...ties };
+  if (places.some(({ host }) => stuckGpus(host, cell.session) > 0))
+    return { cause: 'stuck', ...ties };
+  const isReserved = places.some(({ host }) => reservedAgainst(state, host, cell) !== 0);
+  return { cause: isReserved ? 'reserved' : 'no-gpus', ...ties };
+}
+
+function runningAt({ runs }: State, place: Candidate): Execution[] {
+  return runs?.on(place.host.id).filter((each) => runsAt(each, place)) ?? [];
+}
+
+/**
+ * The objection that keeps the cell waiting in the place where it can have its turn soonest.
+ * Undefined if no suspensions would give it a plan.
+ */
+function objectionAmong(
+  state: State,
+  cell: Execution,
+  places: readonly Candidate[],
+): Objection | undefined {
+  const rankOf = (victim: Execution): number =>
+    OBJECTIONS.indexOf(
+      mayPreempt(state) ? (objectionTo(state, victim, cell) ?? 'under-way') : 'no-turns',
+    );
+  if (state.runs === undefined) return state.totals.runningGpuMillis > 0 ? 'no-turns' : undefined;
+  const ranks = worthTrying(state, cell, places).flatMap((place) => {
+    const running = runningAt(state, place).sort((a, b) => rankOf(a) - rankOf(b));
+    const { victims = [] } = fewestVictims(state, cell, place, running) ?? {};
+    if (victims.length === 0) return [];
+    const fit = !mayPreempt(state) || fitIntoHostMemory(state, cell, place.host, victims);
+    return Math.max(fit ? 0 : OBJECTIONS.indexOf('no-ram'), ...victims.map(rankOf));
+  });
+  return OBJECTIONS[minBy(ranks, (rank) => [rank]) ?? -1];
+}
+
+/** How the process of the kernel's previous cell limits the GPUs that this one can have. */
+function tiesOf(state: State, cell: Execution, awaitsProcess: boolean) {
+  const { replicas, lastReplica, pinned } = state.sessions[cell.session]!;
+  const last = replicas[lastReplica];
+  if (last?.state !== 'ready') return {};
+  const own = shutOut(state, last, cell.need.gpuMillis);
+  const isBound = own?.canRestart === false;
+  const isInUse = state.executions.slots.some(
+    (each) => each.host === last.host && (devicesOf(each) & (own?.devices ?? 0)) !== 0,
+  );
+  const hasRoom = (host: number): boolean =>
+    state.hosts[host]!.idle.gpuMillis >= cell.need.gpuMillis;
+  return {
+    awaitsOwnGpus: (isBound || awaitsProcess) && isInUse,
+    mustStay: isBound || (awaitsProcess && pinned && state.up.some(hasRoom)),
+  };
+}

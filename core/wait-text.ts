@@ -1,0 +1,81 @@
+import { MAX_JOBS_PER_GPU } from './allocation/sweeps.ts';
+import type { Cause, Objection, Shortage, WaitReport } from './state/plan.ts';
+
+/**
+ * The words for every reason to wait for GPUs. A cell's note, the status, `nbos explain` and the
+ * pages all use them. They name no other user, and no time: that depends on when other cells end.
+ */
+
+const CAUSES: Readonly<Record<Cause, string>> = {
+  'no-gpus': '',
+  'running-cells': '',
+  paused: 'It gave way to other work, and its GPUs are not available again yet.',
+  quota: 'Your other cells have all the GPUs that you may hold at once.',
+  policy: "The site's policy lets it wait, although a GPU has room.",
+  'in-line': '',
+  reserved: 'An earlier cell gets its turn first.',
+  'out-of-use': 'Its GPU is out of use.',
+  'taken-whole': 'A cell or job has asked for the whole GPU.',
+  unshareable: 'The GPU cannot be shared.',
+  'waiting-cell': 'A cell that waits for more memory holds the rest, and goes first.',
+  stuck:
+    'An idle notebook keeps GPU memory, because its kernel can be neither parked nor restarted without loss.',
+  busy: 'A notebook on its GPU runs a cell without a GPU, and cannot give way yet.',
+  'just-used': 'A notebook on its GPU was in use a moment ago, and gives way shortly.',
+  crowded:
+    "Notebooks in use fill the host's GPUs and its memory for parking, so further ones enter one at a time.",
+  'sweep-unmeasured': 'It starts once the GPU memory of your previous job has been measured.',
+  'sweep-full': `At most ${MAX_JOBS_PER_GPU} of your jobs share one GPU.`,
+  'before-move': 'Its notebook moves to another GPU once its variables are saved.',
+};
+
+const OBJECTIONS: Readonly<Record<Objection, string>> = {
+  'under-way': 'A running cell is about to be suspended.',
+  'time-slice': 'A running cell may finish its time slice first.',
+  'slow-to-park': 'A running cell is slow to suspend, so it gets a longer time slice.',
+  'new-host': 'A host is starting for it.',
+  'equal-use':
+    'You have used about as much GPU time lately as a user who is running, so you take turns.',
+  'more-use': 'You have used more GPU time lately than a user who is running.',
+  'more-of-share':
+    'You have used more of your share of GPU time lately than a user who is running.',
+  'own-work': 'Your other cells or jobs have the GPUs.',
+  priority: 'You have a lower priority than a user who is running.',
+  background: 'A background cell gets only GPUs that would otherwise be idle.',
+  prompt: 'Its GPUs are lent out while it waits for you. Respond to ask for them back.',
+  'no-ram': 'The host has no room to park the running cells.',
+  'own-unparkable': 'No cell is suspended for it, because its own GPU memory cannot be parked.',
+  unparkable:
+    "Another notebook's cell cannot be suspended, because its GPU memory cannot be parked. It keeps its GPUs until it ends.",
+  'no-turns': 'On this cluster, running cells keep their GPUs until they end.',
+};
+
+const ORIGINS: Readonly<Record<NonNullable<Shortage['origin']>, string>> = {
+  context: 'It needs GPU memory to start CUDA.',
+  repeat:
+    'It gets a whole GPU, because the same code has just failed. Changed code does not wait for that.',
+  sweep: 'That is what a running job of the same program holds.',
+  'earlier-size': 'The notebook had that much before it gave way.',
+};
+
+export const FREE_GPU_ADVICE =
+  'Another GPU is free. To move there with your variables, interrupt this cell and run it again.';
+
+/** The sentences for a wait; '' if its place in the queue says it all. `gbText` formats MB. */
+export function waitText(
+  { cause, shortage, objection }: WaitReport,
+  gbText: (mb: number) => string,
+): string {
+  const figures = shortage === undefined ? [] : shortageText(shortage, gbText);
+  return [...figures, CAUSES[cause], objection && OBJECTIONS[objection]].filter(Boolean).join(' ');
+}
+
+function shortageText(
+  { needMb, roomMb, totalMb, origin }: Shortage,
+  gbText: (mb: number) => string,
+): string[] {
+  if (needMb <= roomMb) return [];
+  if (origin === 'context' || origin === 'repeat') return [ORIGINS[origin]];
+  const left = `others leave it ${gbText(roomMb)} of ${gbText(totalMb)}`;
+  return [`It needs ${gbText(needMb)} of GPU memory, and ${left}.`, origin ? ORIGINS[origin] : ''];
+}
