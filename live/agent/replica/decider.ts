@@ -255,7 +255,7 @@ function replyOf(
   const [status = 'ok', ename, evalue] = ['status', 'ename', 'evalue'].map(short);
   const error = ename === undefined ? {} : { ename, evalue: evalue ?? '', traceback: [] };
   // Notebooks show a `page` payload under the cell, as they do for `name??`.
-  const note = `[nbos] The reply was longer than replyBytes (${maxBytes}); its details were left out.`;
+  const note = `NotebookOS: the reply was longer than replyBytes (${maxBytes}); its details were left out.`;
   const page = { source: 'page', data: { 'text/plain': note }, start: 0 };
   const rest = { payload: [page], user_expressions: {} };
   return {
