@@ -1,11 +1,12 @@
-# The image that kernels run in: Python with ipykernel, NumPy and pip, the usual tools of a terminal,
-# and no code of NotebookOS. User 1000 has a name, since programs ask who they run as.
+# The image that kernels run in: Python with ipykernel, NumPy, pandas, Matplotlib and pip, the usual
+# tools of a terminal, and no code of NotebookOS. User 1000 has a name, since programs ask who they
+# run as. Another Python version would hide the packages that users have installed in their homes.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 RUN apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
-    python3-ipykernel python3-numpy python3-pip python3-venv python-is-python3 \
-    ca-certificates curl git less nano openssh-client procps tmux unzip vim-tiny wget \
+    python3-pip python3-venv python-is-python3 \
+    ca-certificates curl git less nano openssh-client procps tmux tzdata unzip vim-tiny wget \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/cache/debconf/* /var/log/apt \
     /usr/share/doc/* /usr/share/man/* \
  && useradd --uid 1000 --home-dir /tmp --no-create-home --shell /bin/bash kernel \
@@ -20,11 +21,20 @@ RUN if [ -n "${COMPILER}" ]; then apt-get update -q \
 COPY Dockerfile pip-cert.pe[m] /opt/nbos/
 ARG PIP_CERT
 ARG PIP_INDEX_URL
+# With an old NumPy, a user's `%pip install` would replace it under the running kernel. The versions
+# are pinned because each host builds its own image, and saved variables move between hosts.
+RUN PIP_BREAK_SYSTEM_PACKAGES=1 pip install --no-cache-dir \
+    ipykernel==7.4.0 ipython==9.19.1 numpy==2.4.6 pandas==3.1.2 matplotlib==3.11.2
 # Exports and course links get an environment of their own, so that they upgrade no package of
 # kernels. Keep the versions in sync with cli/live/install/jupyterlab.ts.
 RUN python3 -m venv --system-site-packages --without-pip /opt/nbos/tools \
  && /opt/nbos/tools/bin/python -m pip install --no-cache-dir nbconvert==7.17.2 nbgitpuller==1.3.0 \
  && ln -s /opt/nbos/tools/bin/jupyter-nbconvert /opt/nbos/tools/bin/gitpuller /usr/local/bin/
+# The operator's additions. Debian's come first, since pip may need them to compile a package.
+ARG DEBIAN_PACKAGES=""
+RUN if [ -n "${DEBIAN_PACKAGES}" ]; then apt-get update -q \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends ${DEBIAN_PACKAGES} \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/*; fi
 ARG PACKAGES=""
 RUN if [ -n "${PACKAGES}" ]; then \
     PIP_BREAK_SYSTEM_PACKAGES=1 pip install --no-cache-dir ${PACKAGES}; fi

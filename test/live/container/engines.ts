@@ -1,6 +1,14 @@
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync, rmSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import Docker from 'dockerode';
 import { PROJECT_ROOT } from '../../skip.ts';
@@ -15,13 +23,15 @@ import {
   plugOf,
   remainsOf,
   removeAll,
+  runs,
   sweepRemains,
   unmountBelow,
 } from './engine-remains.ts';
 
 /** The data root of an engine that has the image of kernels. */
 const READY = join(PROJECT_ROOT, '.cache', 'engine');
-const DEBUGPY = 'usr/lib/python3/dist-packages/debugpy';
+const DEBUGPY = 'usr/local/lib/python3.11/dist-packages/debugpy';
+const FORCED_STOP = /.*(failed to exit within|Force shutdown daemon).*/g;
 const START_MS = 30_000;
 const PROGRAMS = ['dockerd', 'containerd', 'ip', 'nsenter'];
 const SEARCH = ['/usr/sbin', '/usr/bin', '/sbin', '/usr/local/sbin', '/usr/local/bin'];
@@ -127,6 +137,17 @@ export class TestEngine {
         throw new Error(`the engine does not start: ${tail(at('log'))}`);
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
+  }
+
+  /** Stops the engine with SIGTERM, and waits until it has stopped its containers and exited. */
+  async stop(): Promise<void> {
+    process.kill(this.pid);
+    while (runs(this.pid)) await new Promise((resolve) => setTimeout(resolve, 50));
+  }
+
+  /** The engine's messages about containers that it killed because they did not stop in time. */
+  get forcedStops(): string[] {
+    return readFileSync(join(this.#home, 'log'), 'utf8').match(FORCED_STOP) ?? [];
   }
 
   takeImage(): void {

@@ -19,6 +19,7 @@ from ..buffers.blobs import BlobRefused
 from ..buffers.packs import unpack
 from .patches import apply_patch
 from .registry import UnitRecord, cell_numbers
+from ..pickling.moved_names import MovedNamesUnpickler
 from ..pickling.set_order import fill_in_order
 from .salvage import Salvager
 from .unloaded import (
@@ -111,7 +112,7 @@ class Load:
         return cls
 
 
-class StateUnpickler(pickle.Unpickler):
+class StateUnpickler(MovedNamesUnpickler):
     def find_class(self, module, name):
         if module == wire.MODULE_NAME:
             return getattr(wire, name)

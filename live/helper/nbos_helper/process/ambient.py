@@ -6,6 +6,7 @@ that are as they were at the start are not sent.
 
 import contextlib
 import gc
+import io
 import os
 import pickle
 import sys
@@ -20,6 +21,7 @@ from ..gpu.numbering import LEASED, MAPPED, VISIBLE
 from ..kernel import HELPER
 from ..library_tables import LIBRARIES
 from ..naming import is_installed, is_lazy, module_names
+from ..pickling.moved_names import MovedNamesUnpickler
 from ..packages import packages_at_rest
 from ..problems import Problems, error_text, restoring, saving
 from ..support import ABSENT, ADAPTERS, PROCESS_VARIABLES, SETTINGS, adapter
@@ -119,7 +121,7 @@ def apply_ambient(units, early):
             continue
         Problems.unrestored.pop(state_name(name), None)
         try:
-            value = pickle.loads(bytes(read_blob(unit['skeleton'])))
+            value = MovedNamesUnpickler(io.BytesIO(read_blob(unit['skeleton']))).load()
             give(value)
             AMBIENT.values[name] = value
         except Exception as error:
