@@ -118,8 +118,9 @@ services:
       - /var/lib/notebookos:/var/lib/notebookos
       - /srv/notebooks:/srv/notebooks
     secrets: [agents.keys]
-    # Time to save large variables. The new agent starts once the old one has released its data.
-    stop_grace_period: 3m
+    # handOverMs, and three minutes to save large variables. The new agent starts once the old one
+    # has released its data.
+    stop_grace_period: 200s
     # What lets it come before the work of kernels on a busy node.
     cap_add: [SYS_NICE]
     deploy:

@@ -2,18 +2,13 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { NbosError } from '../../../core/errors.ts';
 import { isOverWithin } from '../../../live/async/within.ts';
+import { MAX_STOP_MS } from '../../../live/stop-times.ts';
 import { interruption } from '../../arguments.ts';
 
 /** Environment variable that tells a child process to exit when its parent is gone. */
 const CHILD = 'NBOS_CHILD';
 /** Grace period for a child to shut down after its parent is gone. */
 const ORPHAN_END_MS = 5_000;
-
-/**
- * Grace period between SIGTERM and SIGKILL for a child process. It is long because an agent may
- * need `containerEndMs` to stop a single container.
- */
-export const CHILD_END_MS = 60_000;
 
 /** A process of the system that `nbos up --split` starts. */
 export interface Child {
@@ -99,10 +94,10 @@ function endOf(child: ChildProcess): Promise<string> {
 
 async function stopped(name: string, child: ChildProcess, ended: Promise<string>): Promise<void> {
   child.kill('SIGTERM');
-  if (!(await isOverWithin(ended, CHILD_END_MS))) {
+  if (!(await isOverWithin(ended, MAX_STOP_MS))) {
     child.kill('SIGKILL');
     process.stderr.write(
-      `nbos: ${name} did not end within ${CHILD_END_MS / 1000} s and was killed. The next start removes what it has left.\n`,
+      `nbos: ${name} did not end within ${MAX_STOP_MS / 1000} s and was killed. The next start removes what it has left.\n`,
     );
   }
   await ended;

@@ -40,6 +40,7 @@ export class ContainerProcess implements StartedProcess {
   readonly pid: number;
   /** Orphaned child processes of the kernel are adopted by pid 1, the container's init process. */
   readonly anchor = { reaper: 1 };
+  readonly stopRequested: Promise<void> | undefined;
   readonly #parts: ContainerParts;
   readonly #container: Docker.Container;
   readonly #startedAt: Promise<string>;
@@ -73,6 +74,10 @@ export class ContainerProcess implements StartedProcess {
     this.#oom = this.#isVisible ? new OomWatch(parts.pid) : undefined;
     this.#gone = this.#watch();
     this.#output = new ContainerOutput(parts);
+    // Docker has ended any pause, and the container must not be paused again.
+    this.stopRequested = parts.lifeline?.stopRequested.then(() => {
+      this.#killedBy ||= 'Docker stopped its container';
+    });
   }
 
   get running(): boolean {
@@ -289,6 +294,8 @@ export class ContainerProcess implements StartedProcess {
 
   /** Kills the container's first process without the engine. Its other processes die with it. */
   async #killDirectly(): Promise<void> {
+    // This also works for an agent that cannot see the container's processes.
+    this.#parts.lifeline?.close();
     if (!(await this.#lives())) return;
     try {
       process.kill(this.pid, 'SIGKILL');

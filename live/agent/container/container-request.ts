@@ -1,7 +1,9 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import type { ContainerCreateOptions, HostConfig } from 'dockerode';
+import { MAX_STOP_MS } from '../../stop-times.ts';
 import type { GpuCreation } from '../gpu/access.ts';
+import { STOP_SIGNAL } from './lifeline.ts';
 import { type ContainerKind, LABELS } from './names.ts';
 import { seccompProfile } from './seccomp.ts';
 
@@ -43,6 +45,8 @@ export interface ContainerRequest {
   directory: string;
   mounts: NonNullable<HostConfig['Mounts']>;
   niced: boolean;
+  /** Whether the process has the Python helper, which lets the agent save it when Docker stops. */
+  hasHelper?: boolean;
 }
 
 /** CPU shares of a container that runs cells, and of a standby. */
@@ -88,7 +92,9 @@ export function creationOf(
     Cmd: argv.slice(1),
     Env: Object.entries({ ...env, ...gpus.env }).map(([key, value]) => `${key}=${value}`),
     Healthcheck: { Test: ['NONE'] },
-    StopSignal: 'SIGTERM',
+    ...(request.hasHelper
+      ? { StopSignal: STOP_SIGNAL, StopTimeout: MAX_STOP_MS / 1000 }
+      : { StopSignal: 'SIGTERM' }),
     Labels: {
       [LABELS.system]: system,
       [LABELS.host]: host,

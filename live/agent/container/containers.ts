@@ -307,6 +307,7 @@ class ContainerPlace implements KernelPlace {
       niced,
       name: `nbos-${system}-${host.replace(/[^\w.-]/g, '_')}-${id}`,
       kind: pooled ? 'pooled' : 'kernel',
+      hasHelper: !options.lacksHelper,
       mounts: [
         bindOf(kernelsFolder(directory)),
         ...(await workspaceMountOf(this.#parts.host, reached, mountCheckMs, hasAccount)),

@@ -103,6 +103,8 @@ export interface StartedProcess {
   readonly address: ProcessAddress;
   /** The socket by which the process ends with its agent, if nothing outside it sees to that. */
   readonly lifeline?: string | undefined;
+  /** Resolves when Docker has begun to stop the process's container, and waits for `kill`. */
+  readonly stopRequested?: Promise<void> | undefined;
   /** Signals only the kernel's process, not its children. */
   signal(name: NodeJS.Signals): void;
   /** The kernel's process and all that it has started. Empty if the agent cannot see them. */

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import pLimit from 'p-limit';
 import { NbosError } from '../../../core/errors.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
+import { inBackground } from '../../async/background.ts';
 import { Periodic } from '../../async/periodic.ts';
 import { setAnswerTimeout } from '../../async/timeout.ts';
 import type { Grant, Rights } from '../../grants/grant.ts';
@@ -30,7 +31,7 @@ import { gpuStatement } from './environment/gpu-statement.ts';
 import { helperSource } from './injection.ts';
 import { KERNEL_LIMITS, type KernelLimits } from './limits.ts';
 import { notifyLoaded } from './loaded-ahead.ts';
-import type { KernelPlace, Log } from './place.ts';
+import type { KernelPlace, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
 import { RoomChannel } from './room/channel.ts';
 import type {
@@ -211,6 +212,13 @@ export class ProcessRuntime implements KernelRuntime {
     this.#guard = new StallGuard(kernel.process!, this.#options, () => this.#isPaused);
     const everyMs = Math.max(100, Math.min(UPKEEP_MS, this.#options.orphanMs / 3));
     this.#upkeep = new Periodic(everyMs, () => this.#attend()).unref();
+    inBackground(this.#host.log, 'a container was not ended', this.#endOnRequest(kernel.process!));
+  }
+
+  async #endOnRequest(process: StartedProcess): Promise<void> {
+    if (process.stopRequested === undefined) return;
+    await process.stopRequested;
+    if ((await this.#options.events.stopRequested?.()) ?? true) await process.kill();
   }
 
   async #takePooled(rights: Rights): Promise<BareKernel | undefined> {

@@ -115,6 +115,11 @@ export interface PortBridge {
 export interface KernelEvents {
   /** Any kernel message except the helper's traffic, and the reply and idle status of `run`. */
   message(channel: 'shell' | 'control' | 'stdin' | 'iopub', message: JupyterMessage): void;
+  /**
+   * Docker waits to stop the process's container. Resolves true once the process may be killed, or
+   * false if the receiver will end it. Without this handler, the process is killed at once.
+   */
+  stopRequested?(): Promise<boolean>;
   /** Receives changes during a cell: a save by the user, or newly imported modules. */
   saved(delta: Delta): void;
   died(exit: string, isOutOfMemory?: boolean): void;

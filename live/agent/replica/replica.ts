@@ -14,6 +14,7 @@ import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '..
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { allHeldBy, shortageOf } from '../../log/losses.ts';
 import { heldBy, isPinned, keepLevelOf, lagOf, pinReason } from '../../log/pins.ts';
+import { MAX_LAST_SAVE_MS } from '../../stop-times.ts';
 import { framesOf } from '../../wire/codec.ts';
 import { MAX_VACATE_MS } from '../../wire/gpu-memory.ts';
 import type {
@@ -63,9 +64,10 @@ const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-ver
  * replica whose process was ready would have begun the cell by then.
  */
 const HURRY_AFTER_MS = 1_000;
-/** How long a stopping agent waits for an interrupted cell's code to end, and for all saving. */
+/** How long a stopping agent waits for an interrupted cell's code to end. */
 const MAX_INTERRUPT_MS = 10_000;
-const MAX_LAST_SAVE_MS = 150_000;
+/** A stopping Docker signals an agent's container within this time of the kernels' containers. */
+const STOP_SIGNAL_SPREAD_MS = 1_000;
 
 /**
  * One kernel on this host: connects its Raft group, its state table and the supervisor of its
@@ -92,8 +94,11 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #faults: Cell['fault'][] = [];
   readonly #prompt = new OpenPrompt();
   #dead = false;
-  /** true once the stopping agent has interrupted this replica's cell */
+  /** true once this replica's cell was interrupted because the agent or Docker stops */
   #isStopping = false;
+  #isAgentStopping = false;
+  /** The save before the process ends. The agent and Docker may both ask for it. */
+  #lastSave: Promise<void> | undefined;
   /**
    * Time since which a submitted cell has waited for a replica to start it, if a cell is waiting.
    */
@@ -114,7 +119,11 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#meta = found.identity.meta;
     const table = new KernelTable({ ...limits, kernel, blobs });
     const supervised = this.#supervisorDependencies(table);
-    this.#supervisor = new Supervisor(supervised);
+    const stopRequested = (): Promise<boolean> => this.#saveForContainerStop();
+    this.#supervisor = new Supervisor({
+      ...supervised,
+      make: (first, events) => supervised.make(first, { ...events, stopRequested }),
+    });
     const { process } = this.#supervisor;
     const group = new Group({ ...options, limits: limits.group }, this, found);
     const ticks = new Ticks(now);
@@ -781,7 +790,26 @@ export class KernelReplica implements Replica, GroupMachine {
    * Saves the unsaved cells of a kernel. Call before the agent begins to shut down.
    * Interrupts a running cell first, because killing its process would lose the cell's progress.
    */
-  async saveLast(): Promise<void> {
+  saveLast(): Promise<void> {
+    this.#isAgentStopping = true;
+    this.#lastSave ??= this.#saveBeforeEnd();
+    return this.#lastSave;
+  }
+
+  /** Resolves false if the agent stops too: it then ends the process, and a job is lost with it. */
+  async #saveForContainerStop(): Promise<boolean> {
+    const { now } = this.#options;
+    const until = now() + STOP_SIGNAL_SPREAD_MS;
+    while (!this.#dead && !this.#isAgentStopping && now() < until) await this.#ticks.wait(0);
+    this.#lastSave ??= this.#saveBeforeEnd();
+    await this.#lastSave;
+    if (this.#isAgentStopping) return false;
+    this.#lastSave = undefined;
+    this.#isStopping = false;
+    return true;
+  }
+
+  async #saveBeforeEnd(): Promise<void> {
     await this.#saveUnsavedCells();
     const shortage = this.#isExecutor && this.#process.generation > 0 && shortageOf(this.#log);
     if (!shortage) return;

@@ -2,6 +2,9 @@
 {{- $name := include "nbos.name" . }}
 {{- $contained := eq .Values.kernels "containers" }}
 {{- $path := .Values.agents.storage.path }}
+{{- $handOver := max 0 (sub (int .Values.agents.gracePeriodSeconds) 15) }}
+{{- /* After the handover, an agent has three minutes to save variables and end its kernels. */}}
+{{- $stop := add $handOver 180 }}
 {{- range $pool := .Values.agents.pools }}
 {{- $hasGpus := gt (int $pool.gpus) 0 }}
 {{- $claims := and $hasGpus $pool.deviceClass }}
@@ -37,7 +40,7 @@ spec:
   replicas: {{ int $pool.nodes }}
   strategy:
     rollingUpdate: {maxUnavailable: 1, maxSurge: 0}
-  progressDeadlineSeconds: {{ add 600 (int $.Values.agents.gracePeriodSeconds) }}
+  progressDeadlineSeconds: {{ add 600 $stop }}
   {{- else }}
   updateStrategy:
     rollingUpdate: {maxUnavailable: 1}
@@ -84,7 +87,7 @@ spec:
       {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ $.Values.agents.gracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ $stop }}
       {{- if $contained }}
       securityContext: {seccompProfile: {type: RuntimeDefault}}
       # A sidecar ends after the agent, whose kernels need it until they are handed over.
@@ -156,7 +159,7 @@ spec:
             # Kernels are processes of this pod, and nothing else of the node is.
             - --trust-network
             {{- end }}
-            - --set=handOverMs={{ mul (max 0 (sub (int $.Values.agents.gracePeriodSeconds) 15)) 1000 }}
+            - --set=handOverMs={{ mul $handOver 1000 }}
             {{- range $.Values.agents.args }}
             - {{ . | quote }}
             {{- end }}

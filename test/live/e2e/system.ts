@@ -3,7 +3,6 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { CHILD_END_MS } from '../../../cli/live/serve/children.ts';
 import type { FaultRequest, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
 import { PROGRAM } from '../../program.ts';
 import { NotebookClient, WAIT_MS } from './notebook-client.ts';
@@ -19,11 +18,8 @@ export const LONG_HOST_TIMEOUT = ['--set', 'patienceLeastMs=30000'];
 export const NO_POOL = ['--set', 'prewarmPool=none'];
 /** Time for stopped processes to exit. An orphaned kernel exits later, and so is noticed. */
 const BURIED_MS = 8_000;
-/**
- * `nbos up` gives its children CHILD_END_MS, and then closes the agents in its own process. If it
- * is killed before that, its agents exit without removing their containers.
- */
-const END_MS = 2 * CHILD_END_MS;
+/** Time for `nbos up` to stop. If it is killed, its agents do not remove their containers. */
+const END_MS = 120_000;
 
 /**
  * A whole system, started as a user starts it: `nbos up`, in processes of its own, found by its

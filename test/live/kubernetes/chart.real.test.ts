@@ -13,6 +13,7 @@ import {
   type Table,
 } from '../../../cli/live/settings/settings.ts';
 import { idOfNode } from '../../../cli/live/site/host-id.ts';
+import { MAX_STOP_MS } from '../../../live/stop-times.ts';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
 import {
@@ -186,6 +187,24 @@ testWithPart(test, missingTools, 'agents can be drained, find pods and names, an
   assert.equal(blocks!.to!.at(-1), { namespaceSelector: {} });
   assert.equal(names, { ports: ['UDP', 'TCP'].map((protocol) => ({ port: 53, protocol })) });
   assert.equal(ours, { ports: [{ port: 988 }] });
+});
+
+testWithPart(test, missingTools, 'after its handover, an agent has time to save and stop', () => {
+  for (const seconds of [15, 180, 3_600]) {
+    const { stdout } = helm(
+      'template',
+      'nbos',
+      CHART,
+      '--set',
+      `agents.gracePeriodSeconds=${seconds}`,
+    );
+    const pod = podsOf(objectsIn(stdout)).find(
+      ({ containers }) => containers[0]!.name === 'agent',
+    )!;
+    const handOverMs = (seconds - 15) * 1000;
+    assert.ok(pod.containers[0]!.args.includes(`--set=handOverMs=${handOverMs}`));
+    assert.is(pod.terminationGracePeriodSeconds! * 1000, handOverMs + MAX_STOP_MS);
+  }
 });
 
 testWithPart(test, missingTools, 'the site file and extra volumes reach their containers', () => {

@@ -35,7 +35,7 @@ let pids = 1000;
 /**
  * A kernel whose variables are a map. Code is words between semicolons: `x=5`, `x+=1`, `del x`,
  * `sleep 50`, `print`, `die`, `thread` (pins), `save`, `background` (changes between cells),
- * `import 500` (so many modules).
+ * `import 500` (so many modules), `train` (runs until it is interrupted).
  */
 export class FakePython implements KernelRuntime {
   readonly pid = ++pids;
@@ -128,10 +128,16 @@ export class FakePython implements KernelRuntime {
     } else if (verb === 'del') this.vars.delete(argument!);
     else if (verb === 'sleep') await this.#wait(Number(argument));
     else if (verb === 'import') this.vars.set(IMPORTS, 'm'.repeat(28 * Number(argument)));
+    else if (verb === 'train') await this.#untilInterrupted();
     else if (verb === 'print') this.print(parent);
     else if (verb === 'die') this.die('signal 9');
     else if (verb === 'thread') this.#pinned = true;
     else if (verb === 'save') this.#events.saved(this.delta());
+  }
+
+  async #untilInterrupted(): Promise<void> {
+    const before = this.interrupted;
+    while (this.interrupted === before && this.state !== 'dead') await this.#wait(50);
   }
 
   print(parent: Uint8Array): void {
@@ -228,6 +234,11 @@ export class FakePython implements KernelRuntime {
 
   standBy(): void {
     this.prioritized = false;
+  }
+
+  /** Docker asks its container to stop. */
+  async stopContainer(): Promise<void> {
+    if (await this.#events.stopRequested!()) this.die('Docker stopped its container');
   }
 
   /** Ends by itself, as when killed from outside. */

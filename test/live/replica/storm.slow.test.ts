@@ -8,6 +8,8 @@ import { GROUP_LIMITS, Host, type World } from './world.ts';
 
 const SEEDS = seedCount(25);
 const CELLS = 30;
+/** When a stopping agent is killed. It is early, so that faults cut some saves short. */
+const KILLED_AFTER_MS = 12_000;
 
 const CODE = [
   'x+=1',
@@ -69,7 +71,8 @@ function breakSomething(world: World, mover: Mover, gateway: FakeGateway): void 
   const ms = 200 + Math.floor(random() * 4_000);
   if (!host.up || host.replica === undefined) return;
   const what = random();
-  if (what < 0.25) restartAfter(world, host, ms);
+  if (what < 0.1) stopInOrder(world, host, ms);
+  else if (what < 0.25) restartAfter(world, host, ms);
   else if (what < 0.45) {
     world.partition(host.name);
     world.cut.add(`gateway>${host.name}`);
@@ -94,6 +97,44 @@ function restartAfter(world: World, host: Host, ms: number): void {
   world.after(ms, () => {
     if (!host.up && host.member !== 0) void host.restart();
   });
+}
+
+/**
+ * A planned stop: of the agent, of Docker alone, or of both, as under Compose. An agent returns
+ * after `awayMs`.
+ */
+function stopInOrder(world: World, host: Host, awayMs: number): void {
+  const { replica, python } = host;
+  const way = world.random();
+  if (way < 2 / 3 && python?.state !== 'starting') void python?.stopContainer();
+  if (way < 1 / 3) return;
+  const end = (): void => {
+    if (host.replica === replica) restartAfter(world, host, awayMs);
+  };
+  world.after(world.random() * 300, () => void replica!.saveLast!().then(end));
+  world.after(KILLED_AFTER_MS, end);
+}
+
+/** On a healthy site, a planned stop of the executor or of all hosts keeps a training's progress. */
+async function stopDuringTraining(world: World, gateway: FakeGateway): Promise<void> {
+  gateway.submit('steps=7;train');
+  const executor = () => world.hosts.find(({ python }) => python?.vars.has('steps'));
+  assert.ok(await world.run(60_000, () => executor() !== undefined), 'the training begins');
+  await world.run(world.random() * 2_000);
+  const stopped = world.random() < 0.5 ? [executor()!] : placedHosts(world);
+  const processes = stopped.map(({ python }) => python!);
+  for (const host of stopped) stopInOrder(world, host, 200 + world.random() * 4_000);
+  await world.run(KILLED_AFTER_MS + 10_000);
+  assert.ok(
+    processes.every(({ state }) => state === 'dead'),
+    'the stop has ended the processes',
+  );
+  assert.is(gateway.decided, CELLS + 1);
+  for (const { name, python } of placedHosts(world)) assert.is(python!.vars.get('steps'), 7, name);
+}
+
+function placedHosts({ hosts }: World): Host[] {
+  return hosts.filter(({ member }) => member !== 0);
 }
 
 async function storm(seed: number): Promise<void> {
@@ -121,7 +162,8 @@ async function storm(seed: number): Promise<void> {
     done,
     `${gateway.decided} of ${CELLS} cells decided\n${world.warnings.slice(-20).join('\n')}`,
   );
-  await world.run(5_000);
+  await world.run(KILLED_AFTER_MS + 5_000);
+  await stopDuringTraining(world, gateway);
   await sound(world);
   inStep(world);
   await world.close();
@@ -150,7 +192,7 @@ function inStep(world: World): void {
 }
 
 for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++)
-  test(`seed ${seed}: no cell is lost or run twice`, async () => {
+  test(`seed ${seed}: no cell is lost or run twice, and a planned stop keeps progress`, async () => {
     try {
       await storm(seed);
     } catch (error) {
