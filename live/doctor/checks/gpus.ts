@@ -7,15 +7,17 @@ import {
   cdiDevices,
   cdiNames,
   findGpus,
-  type Gpu,
   HostGpuAccess,
   type LeftOutGpu,
   leftOutText,
   NVIDIA_PLACES,
 } from '../../agent/index.ts';
-import { type EngineInfo, infoOf } from '../engine-info.ts';
+import { succeeds } from '../../async/succeeds.ts';
+import { infoOf } from '../engine-info.ts';
+import { tryContainer } from '../engine-trial.ts';
 import { leasesTold, parkingTold, roomTold } from '../features.ts';
 import { type Check, ok, problem, type Told, warning } from '../finding.ts';
+import type { Subject } from '../subject.ts';
 
 const HOOK = 'nvidia-container-runtime-hook';
 const TOOLKIT =
@@ -28,8 +30,10 @@ export const GPUS: Check = {
   after: 'engine',
   limitMs: 3 * NVIDIA_PLACES.limitMs,
   applies: () => true,
-  async run({ engine, nvidia, env }) {
-    const { gpus, leftOut = [] } = await findGpus({ devices: [], count: undefined }, nvidia);
+  async run(subject) {
+    const { nvidia } = subject;
+    const inventory = await findGpus({ devices: [], count: undefined }, nvidia);
+    const { gpus, leftOut = [] } = inventory;
     const told = leftOut.map((gpu) => warning(`${leftOutText(gpu)}; it is left out`, cureOf(gpu)));
     if (gpus.length === 0 && told.length > 0) return told;
     if (gpus.length === 0)
@@ -51,11 +55,7 @@ export const GPUS: Check = {
           'sudo systemctl enable --now nvidia-persistenced, or sudo nvidia-smi -pm 1',
         ),
       );
-    const reach =
-      engine === undefined
-        ? ok(found)
-        : await reachTold(found, gpus, await infoOf(engine), env['PATH'] ?? '');
-    return [reach, ...told];
+    return [await reachTold(found, inventory, subject), ...told];
   },
 };
 
@@ -96,17 +96,22 @@ function cureOf({ kind, gpu }: LeftOutGpu): string {
  */
 async function reachTold(
   found: string,
-  gpus: readonly Gpu[],
-  info: EngineInfo,
-  path: string,
+  inventory: Awaited<ReturnType<typeof findGpus>>,
+  { engine, docker, env, nvidia = NVIDIA_PLACES }: Subject,
 ): Promise<Told> {
-  if (cdiNames(gpus, await cdiDevices(info))) return ok(`${found}, given to containers by CDI`);
+  if (engine === undefined || docker === undefined) return ok(found);
+  const info = await infoOf(engine);
+  if (cdiNames(inventory.gpus, await cdiDevices(info)))
+    return ok(`${found}, given to containers by CDI`);
   if ('nvidia' in (info.Runtimes ?? {}))
     return ok(`${found}, given to containers by runtime nvidia`);
   // NVIDIA's runtime hook gives containers GPUs even without the `nvidia` runtime. Look for the
-  // hook on our PATH, assuming that the Docker daemon's PATH is similar.
-  if (path.split(delimiter).some((folder) => existsSync(join(folder, HOOK))))
-    return ok(`${found}, given to containers by ${HOOK}`);
+  // hook on our PATH, which is like the Docker daemon's unless the doctor runs in a container.
+  const byHook = ok(`${found}, given to containers by ${HOOK}`);
+  const folders = (env['PATH'] ?? '').split(delimiter);
+  if (folders.some((folder) => existsSync(join(folder, HOOK)))) return byHook;
+  const gpus = new HostGpuAccess(inventory, pino({ level: 'silent' }), { nvidia }).creation();
+  if (await succeeds(tryContainer(engine, docker, { gpus }))) return byHook;
   const cdi = info.CDISpecDirs?.length
     ? `no CDI specification in ${info.CDISpecDirs.join(', ')} names them all`
     : 'its CDI is off';

@@ -9,6 +9,7 @@ import type { Dataset } from '../../grants/grant.ts';
 import type { EnvironmentSettings } from '../../grants/settings.ts';
 import { runProbe } from '../container-probe.ts';
 import { hasSeccomp, infoOf } from '../engine-info.ts';
+import { tryContainer } from '../engine-trial.ts';
 import { type Check, ok, problem, problemOf, type Told, warning } from '../finding.ts';
 import { lackIn, probedIn } from '../python-probe.ts';
 import type { Subject } from '../subject.ts';
@@ -137,13 +138,23 @@ export const DATASETS: Check = {
     ),
 };
 
-async function datasetTold({ engine, workspace }: Subject, dataset: Dataset): Promise<Told> {
+async function datasetTold(subject: Subject, dataset: Dataset): Promise<Told> {
+  const { engine, docker, workspace } = subject;
   const { path } = dataset;
-  if (engine !== undefined)
-    await datasetMountsOf([dataset], { workspace }, engine.limits.mountCheckMs);
+  const missing = (code: string): Told =>
+    problem(`${path}: ${code}`, 'Mount it: containers of its users need it to start.');
+  if (engine !== undefined && docker !== undefined) {
+    const mounts = await datasetMountsOf([dataset], { workspace }, engine.limits.mountCheckMs);
+    try {
+      await tryContainer(engine, docker, { mounts });
+      return ok(path);
+    } catch (error) {
+      // Other checks report a missing engine or image. This process's own view must do then.
+      if (String(error).includes('source path does not exist')) return missing('ENOENT');
+    }
+  }
   return stat(path).then(
     () => ok(path),
-    ({ code }) =>
-      problem(`${path}: ${code}`, 'Mount it: containers of its users need it to start.'),
+    ({ code }) => missing(code),
   );
 }

@@ -1,0 +1,44 @@
+import { randomBytes } from 'node:crypto';
+import type Docker from 'dockerode';
+import { creationOf, type DockerSettings, type Engine, ownerOf } from '../agent/index.ts';
+
+type Settings = Parameters<typeof creationOf>[0];
+type Request = Parameters<typeof creationOf>[1];
+
+/**
+ * Asks Docker whether a kernel's container could have these mounts or GPUs. Only Docker knows: the
+ * doctor may itself run in a container, which has other files and programs than the machine.
+ * Docker checks mounts when it creates a container, and GPUs when it starts one.
+ * @throws NbosError with Docker's refusal, or image-missing
+ */
+export async function tryContainer(
+  engine: Engine,
+  { image, user }: DockerSettings,
+  { mounts = [], gpus }: { mounts?: Request['mounts']; gpus?: Settings['gpus'] },
+): Promise<void> {
+  const name = `nbos-doctor-${randomBytes(6).toString('hex')}`;
+  const { uid, gid } = ownerOf(user);
+  const creation = creationOf(
+    {
+      image,
+      system: 'doctor',
+      host: 'doctor',
+      user: `${uid}:${gid}`,
+      network: 'none',
+      seccomp: false,
+      limits: { cpus: 0, memoryMb: 0, pids: 0, shmMb: 0 },
+      gpus: gpus ?? { devices: [], deviceRequests: [], env: {} },
+    },
+    { name, kind: 'probe', argv: ['true'], env: {}, cwd: '/', directory: '', niced: false, mounts },
+  );
+  const what = 'a trial container';
+  try {
+    await engine.ask(what, (docker) => docker.createContainer(creation), { image });
+    if (gpus !== undefined) await engine.ask(what, (docker) => docker.getContainer(name).start());
+  } finally {
+    // Remove by name: a create request that timed out may still have succeeded.
+    const remove = (docker: Docker): Promise<unknown> =>
+      docker.getContainer(name).remove({ force: true, v: true });
+    await engine.ask(what, remove).catch(() => undefined);
+  }
+}
