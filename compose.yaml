@@ -28,30 +28,32 @@ x-host: &host
   pid: host
   environment: &host-environment
     XDG_RUNTIME_DIR: /run/nbos-compose
+    # The agent passes it on to kernels.
+    TZ:
   volumes:
-    - /var/run/docker.sock:/var/run/docker.sock
-    - ./live/compose/nbos:/usr/local/sbin/nbos:ro
-    - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
-    - ${NBOS_DIR:-/srv/nbos}/private/secrets/agent:/run/secrets:ro
-    - ${NBOS_DIR:-/srv/nbos}/private/store:/store
+    - &socket /var/run/docker.sock:/var/run/docker.sock
+    - &command ./live/compose/nbos:/usr/local/sbin/nbos:ro
+    - &site ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
+    - &secrets ${NBOS_DIR:-/srv/nbos}/private/secrets/agent:/run/secrets:ro
+    - &store ${NBOS_DIR:-/srv/nbos}/private/store:/store
     # Docker mounts parts of these into kernels, so they need the same paths as on the machine.
-    - ${NBOS_DIR:-/srv/nbos}/private/agent:${NBOS_DIR:-/srv/nbos}/private/agent
-    - ${NBOS_DIR:-/srv/nbos}/notebooks:${NBOS_DIR:-/srv/nbos}/notebooks
-    - /run/nbos-compose:/run/nbos-compose
+    - &state ${NBOS_DIR:-/srv/nbos}/private/agent:${NBOS_DIR:-/srv/nbos}/private/agent
+    - &notebooks ${NBOS_DIR:-/srv/nbos}/notebooks:${NBOS_DIR:-/srv/nbos}/notebooks
+    - &sockets /run/nbos-compose:/run/nbos-compose
 
 services:
   # Creates the directories, keys and site file that are missing, and exits.
   setup:
     <<: *program
     build: {context: ., dockerfile: live/swarm/Dockerfile}
-    entrypoint: [node, /setup.mjs]
+    entrypoint: [node, /compose/setup.mjs]
     network_mode: none
     environment:
       NBOS_DIR: ${NBOS_DIR:-/srv/nbos}
       NBOS_PORT: ${NBOS_PORT:-8888}
       ALERT_WEBHOOK: ${ALERT_WEBHOOK:-}
     volumes:
-      - ./live/compose/setup.mjs:/setup.mjs:ro
+      - ./live/compose:/compose:ro
       - ${NBOS_DIR:-/srv/nbos}:/site
 
   # Only builds the image. The agent starts the kernels' containers.
@@ -60,7 +62,9 @@ services:
     pull_policy: never
     build:
       context: live/image
-      args: {PACKAGES: "${NBOS_PACKAGES:-}"}
+      args:
+        PACKAGES: ${NBOS_PACKAGES:-}
+        DEBIAN_PACKAGES: ${NBOS_DEBIAN_PACKAGES:-}
     command: ["true"]
     network_mode: none
 
@@ -69,9 +73,11 @@ services:
     depends_on:
       setup: {condition: service_completed_successfully}
     restart: unless-stopped
-    # The user of kernels, so that each can change the files that the other has saved.
-    user: "1000:1000"
+    entrypoint: [/usr/local/sbin/start-gateway]
     cap_drop: [ALL]
+    # With these, the entry point becomes user 1000, and init passes signals on to that user.
+    # The gateway keeps only NET_BIND_SERVICE, and only for a port below 1024.
+    cap_add: [SETUID, SETGID, KILL, NET_BIND_SERVICE]
     init: true
     # The site file decides where it listens. A published port would bypass the machine's firewall,
     # and the gateway could not refuse to serve plain HTTP beyond loopback.
@@ -85,18 +91,21 @@ services:
       - *workspace
       - --one-time-link
     environment:
+      NBOS_PORT: ${NBOS_PORT:-8888}
       NBOS_TOKEN_FILE: /run/secrets/token
+      HOME: /state
+      TZ:
       XDG_DATA_HOME: /data
       XDG_STATE_HOME: /state
     tmpfs: ["/state:uid=1000,mode=700"]
     # Makes `up` fail if the gateway cannot start. The gateway writes this file once it listens.
     # A request would not do, since another program may be the one that has the port.
     healthcheck:
-      test: grep -qr url /state/nbos/running
+      test: as-gateway grep -qr url /state/nbos/running
       interval: 3s
       start_period: 2m
     volumes:
-      - ./live/compose/nbos:/usr/local/sbin/nbos:ro
+      - ${NBOS_DIR:-/srv/nbos}/private/scripts:/usr/local/sbin:ro
       - ${NBOS_DIR:-/srv/nbos}/private/config:/config:ro
       - ${NBOS_DIR:-/srv/nbos}/private/secrets/gateway:/run/secrets:ro
       - ${NBOS_DIR:-/srv/nbos}/private/gateway:/data/nbos
@@ -112,7 +121,7 @@ services:
     cap_add: [SYS_NICE]
     command: [agent, *config, *keys, *data, *workspace]
     # Time to interrupt running cells, and to save the variables of all notebooks.
-    stop_grace_period: 3m
+    stop_grace_period: 180s
 
   # docker compose run --rm doctor: checks this machine with the agent's settings and permissions.
   doctor:
@@ -123,3 +132,6 @@ services:
       <<: *host-environment
       # With --gpu, it starts kernels in a temporary directory, which Docker must find too.
       TMPDIR: /run/nbos-compose
+    # So that --report FILE writes beside this file, and outlasts the container.
+    working_dir: /checkout
+    volumes: [*socket, *command, *site, *secrets, *store, *state, *notebooks, *sockets, ".:/checkout"]

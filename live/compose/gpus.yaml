@@ -1,12 +1,15 @@
 # Lends the machine's NVIDIA GPUs. It needs NVIDIA's driver and container toolkit.
-#
-#   echo COMPOSE_FILE=compose.yaml:live/compose/gpus.yaml >> .env
+# docs/compose.md says how to add this file to COMPOSE_FILE.
 services:
   agent: &gpus
     deploy:
       resources:
         reservations:
           devices: [{driver: nvidia, count: all, capabilities: [gpu, compute, utility]}]
+    # NVIDIA's hook adds GPUs without telling Docker, so `systemctl daemon-reload` would take them
+    # away. Their number and some of their majors vary, so this allows all character devices.
+    # Through Docker's socket, the agent can open those anyway.
+    device_cgroup_rules: ["c *:* rw"]
     devices: ["/dev/kmsg:/dev/kmsg:r"]
     cap_add:
       # Reads /dev/kmsg, where the driver reports a GPU's faults.
@@ -21,4 +24,6 @@ services:
     volumes:
       - /sys/fs/cgroup:/sys/fs/cgroup
       - /sys/fs/bpf:/sys/fs/bpf
+      # Names the owners of outside programs on the GPUs.
+      - /etc/passwd:/etc/passwd:ro
   doctor: *gpus

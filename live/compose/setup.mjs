@@ -13,10 +13,18 @@ import {
 } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { dirname } from 'node:path';
+import { listeningOf } from './listening.mjs';
 
 const { NBOS_DIR, NBOS_PORT, ALERT_WEBHOOK } = process.env;
 /** The uid and gid of the gateway and of kernels. */
 const USER = 1000;
+const GATEWAY_SCRIPTS = [
+  'as-gateway',
+  'gateway-flags.mjs',
+  'listening.mjs',
+  'nbos',
+  'start-gateway',
+];
 const FIRST_SITE = {
   store: 'file:/store',
   docker: { image: 'notebookos/kernel:compose', network: 'nbos' },
@@ -51,11 +59,12 @@ function provideSite() {
 }
 
 /** Where Prometheus finds the gateway. */
-function targetOf({ host = '127.0.0.1', tlsCert = 'none' } = {}) {
+function targetOf(gateway) {
+  const { address: host, hasTls } = listeningOf(gateway, 'gateway');
   const address = ['0.0.0.0', '::'].includes(host) ? '127.0.0.1' : host;
   return {
     targets: [`${isIPv6(address) ? `[${address}]` : address}:${NBOS_PORT}`],
-    labels: { __scheme__: tlsCert === 'none' ? 'http' : 'https' },
+    labels: { __scheme__: hasTls ? 'https' : 'http' },
   };
 }
 
@@ -71,6 +80,12 @@ if (readdirSync('../notebooks').length === 0) chownSync('../notebooks', USER, US
 mkdirSync('gateway/logs', { recursive: true });
 for (const folder of ['gateway', 'gateway/logs']) chownSync(folder, USER, USER);
 chmodSync('gateway', 0o700);
+
+// The gateway's user may be unable to read the checkout, depending on the operator's umask.
+for (const name of GATEWAY_SCRIPTS) {
+  write(`scripts/${name}`, readFileSync(`/compose/${name}`));
+  chmodSync(`scripts/${name}`, 0o755);
+}
 
 if (!existsSync('secrets/agent/h1.keys')) {
   execFileSync('nbos', ['keys', '--data=/tmp/keys', '--out=/tmp/keys', '--hosts=h1']);

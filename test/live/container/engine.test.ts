@@ -192,6 +192,7 @@ test('system calls: page tracking is allowed, the way to other namespaces is not
 
 test("of this machine's environment only what applies in a container goes in", async () => {
   const applies = {
+    TZ: 'Europe/Paris',
     HF_HUB_OFFLINE: '1',
     HF_HOME: join(folder, 'models'),
     https_proxy: 'http://proxy:3128',

@@ -6,7 +6,6 @@ import { promisify } from 'node:util';
 import { BOOTSTRAPPED_BASE } from '../../../live/image/bootstrap.ts';
 import { buildDriver, missingMachine } from '../../gpu/pretend-machine.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
-import { runs } from '../container/engine-remains.ts';
 import {
   copyImage,
   missingEngines,
@@ -78,7 +77,7 @@ export class Machines {
     const copy = 'git ls-files -zco --exclude-standard | tar -c --null -T - | tar -xC "$0"';
     execFileSync('sh', ['-c', copy, this.clone], { cwd: PROJECT_ROOT });
     mkdirSync(join(folder, 'docker'));
-    symlinkSync(join(CACHE, 'compose/bin'), join(folder, 'docker/cli-plugins'));
+    symlinkSync(join(CACHE, 'compose/plugins'), join(folder, 'docker/cli-plugins'));
   }
 
   /** Runs a shell command on a machine, and returns its output. `words` are its "$@". */
@@ -87,7 +86,6 @@ export class Machines {
       PATH: process.env['PATH'],
       HOME: this.#engines.folder,
       DOCKER_CONFIG: join(this.#engines.folder, 'docker'),
-      DOCKER_BUILDKIT: '0',
       DOCKER_HOST: machine.engine,
     };
     const [program, ...rest] = [...machine.prefix, 'bash', '-ec', command, 'bash', ...words];
@@ -107,7 +105,7 @@ export class Machines {
    * Runs build commands, and gives every machine the images and the build cache. Machines reach no
    * package registry, so the engine builds outside its network namespace, without a bridge.
    */
-  async build(commands: string): Promise<void> {
+  async build(commands: string): Promise<string> {
     const [builder, ...others] = this.#engines.all as [TestEngine, ...TestEngine[]];
     builder.takeImage();
     await builder.start({ prefix: [] });
@@ -121,15 +119,23 @@ export class Machines {
       writeFileSync(join(context, 'Dockerfile'), recipe);
       await this.run(builder, 'docker build --network host -t "$@"', tag, context);
     }
-    await this.run(builder, commands);
-    process.kill(builder.pid);
-    await untilSays(async () => String(runs(builder.pid)), /false/);
-    builder.kill();
+    const output = await this.run(builder, commands);
+    await this.shutDown(builder);
     for (const each of others) copyImage(each.dataRoot, builder.dataRoot);
+    return output;
   }
 
-  /** Starts a machine with one pretend GPU, whose engine has a bridge and NVIDIA's runtime. */
-  async boot(machine: TestEngine, name: string): Promise<void> {
+  /** Stops the engine as `systemctl stop docker` does, and then switches the machine off. */
+  async shutDown(machine: TestEngine): Promise<void> {
+    await machine.stop();
+    machine.kill();
+  }
+
+  /**
+   * Starts a machine with one pretend GPU, whose engine has a bridge and NVIDIA's hook. The hook adds
+   * device files but no permission to open them, as is the case after `systemctl daemon-reload`.
+   */
+  async boot(machine: TestEngine, name: string, { hasRuntime = false } = {}): Promise<void> {
     const { folder } = this.#engines;
     const gpus = join(folder, `${name}-gpus`);
     buildDriver(gpus, { gpus: 1, gpuMb: GPU_MB });
@@ -144,8 +150,9 @@ export class Machines {
       flags: [
         '--bridge=',
         '--ip-forward=true',
-        `--add-runtime=nvidia=${join(HERE, 'nvidia-runtime')}`,
-        '--default-runtime=nvidia',
+        ...(hasRuntime
+          ? [`--add-runtime=nvidia=${join(HERE, 'nvidia-runtime')}`, '--default-runtime=nvidia']
+          : []),
       ],
     });
   }

@@ -15,7 +15,6 @@ const INHERITED = new Set([
   'SHELL',
   'LANG',
   'LANGUAGE',
-  'TZ',
   'TERM',
   'TMPDIR',
   'DISPLAY',
@@ -50,8 +49,9 @@ const INHERITED = new Set([
   'JULIA_DEPOT_PATH',
 ]);
 const INHERITED_PREFIXES = ['LC_', 'CONDA_', 'SSL_', 'XDG_', 'REQUESTS_CA_', 'CURL_CA_'];
-/** Settings of machine learning libraries. They mean the same inside a container. */
+/** The time zone, and settings of machine learning libraries. They mean the same in a container. */
 const SETTINGS = new Set([
+  'TZ',
   'HF_ENDPOINT',
   'HF_HUB_OFFLINE',
   'HF_HUB_DISABLE_PROGRESS_BARS',
