@@ -221,7 +221,8 @@ model = Model(); row = model.weights[1]; mean = np.float64(1.5); norm = np.linal
 table = np.array([(1, 'a')], dtype=[('n', 'i4'), ('s', 'U1')]); day = np.datetime64('2020-01-02')
 masked = np.ma.array([1, 2], mask=[0, 1]); counts = collections.Counter('aab')
 rng = np.random.default_rng(1); rng.random(); legacy = np.random.RandomState(1); np.random.seed(2)
-warnings.filterwarnings('ignore', 'noise'); np.set_printoptions(precision=2); np.seterr(divide='ignore')
+warnings.filterwarnings('ignore', 'noise'); np.set_printoptions(precision=2)
+np.seterr(divide='ignore')
 print(np.__version__)`;
   assert.match(await cell('old', saving), /^1\.24\./);
   await sh('docker compose down');

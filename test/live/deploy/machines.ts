@@ -132,8 +132,8 @@ export class Machines {
   }
 
   /**
-   * Starts a machine with one pretend GPU, whose engine has a bridge and NVIDIA's hook. The hook adds
-   * device files but no permission to open them, as is the case after `systemctl daemon-reload`.
+   * Starts a machine with one pretend GPU, whose engine has a bridge and NVIDIA's hook. The hook
+   * adds device files but no permission to open them, as after `systemctl daemon-reload`.
    */
   async boot(machine: TestEngine, name: string, { hasRuntime = false } = {}): Promise<void> {
     const { folder } = this.#engines;
