@@ -228,8 +228,9 @@ print(np.__version__)`;
   await sh('docker compose down');
   await composeUp('--build');
   const reading = `row[0] += 1; warnings.warn('noise')
-print(np.__version__[0], model.total(), double(mean), norm([3, 4]), table['s'][0], day, masked.sum(),
-      counts['a'], *(f'{each.random():.4f}' for each in (rng, legacy, np.random)), np.array([1, 1]) / [3, 0])`;
+print(np.__version__[0], model.total(), double(mean), norm([3, 4]), table['s'][0], day,
+      masked.sum(), counts['a'], *(f'{each.random():.4f}' for each in (rng, legacy, np.random)),
+      np.array([1, 1]) / [3, 0])`;
   const said = await cell('old', reading, `2>&1 ${IN_GATEWAY}`);
   const [values, ...notes] = said.split('\n');
   assert.is(values, '2 2003 3.0 5.0 a 2020-01-02 1 2 0.9505 0.4170 0.4360 [0.33  inf]');
