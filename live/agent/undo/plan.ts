@@ -78,9 +78,11 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   const hasStarted = pinsOf(log).some(
     ({ kind, reason }) => kind === 'activity' && !target.condition.pinned.includes(reason),
   );
+  // A value that the undo does not change is in the target too, even if its fault was found later.
+  const unchanged = namesOf(current.filter((unit) => isSame(unit, target.units.get(unit.id))));
   const later = (hasStarted ? [] : unsaved)
     .map(({ name }) => name)
-    .filter((name) => !inTarget.includes(name) && !isSession(name));
+    .filter((name) => !inTarget.includes(name) && !isSession(name) && !unchanged.has(name));
   const whole = written.filter((name) => !inTarget.includes(name));
   // No variable names a nested class. List the class, or the undo would report no difference.
   if (whole.length === 0 && changed.some(({ kind }) => kind === 'definition'))
