@@ -1,0 +1,135 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
+import { type BenchResult, costRatio, median } from './bench.ts';
+import { BareKernel, hasModule, PYTHON } from './live-peers.ts';
+import { cpuMs, untilQuiet } from './process-tree.ts';
+
+const ROUNDS = Number(process.env['NBOS_BENCH_ROUNDS'] ?? 3);
+const CELL_MS = 600_000;
+const THINK_MS = 2_000;
+/** DistilBERT with random weights, 268 MB, so that nothing is downloaded. */
+const MAKE = `from transformers import DistilBertConfig, DistilBertForSequenceClassification as Model
+Model(DistilBertConfig()).save_pretrained('model')`;
+const TRAIN = `
+model.train()
+for start in range(0, 48, 8):
+    loss = model(tokens[start:start + 8], labels=labels[start:start + 8]).loss
+    loss.backward()
+    optimizer.step()
+    optimizer.zero_grad()
+    losses.append(loss.item())`;
+const CELLS = {
+  imports: `import numpy as np, pandas as pd, torch
+from transformers import DistilBertForSequenceClassification`,
+  data: `rng = np.random.default_rng(0)
+frame = pd.DataFrame({'text': [f'review {n}' for n in range(2000)], 'label': rng.integers(2, size=2000)})
+tokens = torch.tensor(rng.integers(30_000, size=(2000, 32)))
+labels = torch.tensor(frame.label.to_numpy())`,
+  model: `model = DistilBertForSequenceClassification.from_pretrained('model')
+optimizer = torch.optim.AdamW(model.parameters(), lr=2e-5)
+losses = []`,
+  'first training': TRAIN,
+  'losses[-1]': 'losses[-1]',
+  'frame.head()': 'frame.head()',
+  'second training': TRAIN,
+  'losses[-1] again': 'losses[-1]',
+};
+const LOOKS = ['losses[-1]', 'frame.head()', 'losses[-1] again'];
+
+type Costs = Record<string, { waitMs: number; cpuMs: number }>;
+
+/**
+ * A person fine-tunes DistilBERT on the CPU, and thinks for two seconds between cells. The peer is
+ * a plain kernel, in turns with NotebookOS. CPU time is that of all processes while a cell runs.
+ */
+export async function run(): Promise<BenchResult[] | string> {
+  if (!hasModule('torch, transformers, pandas'))
+    return `${PYTHON} lacks torch, transformers or pandas: set NBOS_BENCH_PYTHON`;
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-finetune-'));
+  try {
+    spawnSync(PYTHON, ['-c', MAKE], { cwd: folder });
+    const ours: Costs[] = [];
+    const plain: Costs[] = [];
+    for (let round = 0; round < ROUNDS; round++) {
+      plain.push(await onPlainKernel(folder));
+      ours.push(await onSystem(folder));
+    }
+    return resultsOf(ours, plain);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+function resultsOf(ours: readonly Costs[], plain: readonly Costs[]): BenchResult[] {
+  const all = Object.keys(CELLS);
+  const sum = (rounds: readonly Costs[], names: string[], field: 'waitMs' | 'cpuMs'): number =>
+    median(rounds.map((costs) => names.reduce((total, name) => total + costs[name]![field], 0)));
+  const ratio = (field: 'waitMs' | 'cpuMs', name: string, target?: number): BenchResult =>
+    costRatio(name, sum(ours, all, field), sum(plain, all, field), 'ms', target);
+  const added = (name: string): BenchResult => {
+    const more = (field: 'waitMs' | 'cpuMs'): number =>
+      sum(ours, [name], field) - sum(plain, [name], field);
+    return {
+      name: `${name}: added wait`,
+      value: more('waitMs'),
+      unit: 'ms',
+      less: true,
+      ...(LOOKS.includes(name) && { target: 100 }),
+      note: `to ${sum(plain, [name], 'waitMs').toFixed(0)} ms; added CPU ${more('cpuMs').toFixed(0)} ms`,
+    };
+  };
+  return [
+    ratio('waitMs', 'all cells: wait', 1.1),
+    ratio('cpuMs', 'all cells: CPU'),
+    ...all.map(added),
+  ];
+}
+
+async function costsOf(pid: number, run: (code: string) => Promise<unknown>): Promise<Costs> {
+  const costs: Costs = {};
+  await untilQuiet(pid);
+  for (const [name, code] of Object.entries(CELLS)) {
+    await sleep(THINK_MS);
+    const cpuBefore = cpuMs(pid);
+    const from = performance.now();
+    await run(code);
+    costs[name] = { waitMs: performance.now() - from, cpuMs: cpuMs(pid) - cpuBefore };
+  }
+  return costs;
+}
+
+async function onPlainKernel(cwd: string): Promise<Costs> {
+  let pid = 0;
+  const { kernel } = await BareKernel.start(async (_sockets, file) => {
+    const child = spawn(PYTHON, ['-m', 'ipykernel_launcher', '-f', file], { cwd, stdio: 'ignore' });
+    pid = child.pid!;
+    return () => void child.kill('SIGKILL');
+  });
+  return costsOf(pid, (code) => kernel.execute(code)).finally(() => kernel.stop());
+}
+
+async function onSystem(workspace: string): Promise<Costs> {
+  const place = ['--python', PYTHON, '--workspace', workspace];
+  const system = await System.up([
+    '--hosts',
+    '1',
+    '--policy',
+    'auto',
+    ...place,
+    ...LONG_HOST_TIMEOUT,
+  ]);
+  try {
+    const { client } = await system.notebook({});
+    await client.run('pass');
+    return await costsOf((await system.status()).gateway.pid, async (code) => {
+      const { reply } = await client.run(code, { limitMs: CELL_MS, metadata: { cellId: 'a' } });
+      if (reply['status'] !== 'ok') throw new Error(`${code}: ${reply['evalue']}`);
+    });
+  } finally {
+    await system.stop();
+  }
+}
