@@ -8,7 +8,12 @@ import type { HostAddress, HostOptions, MemberAddress } from '../wire/messages.t
 import type { Nearby } from '../wire/nearby.ts';
 import type { GpuAccess } from './gpu/access.ts';
 import type { KernelDevices } from './gpu/kernel-devices.ts';
-import type { KernelEvents, KernelRuntime, RuntimeFactory } from './kernel/runtime.ts';
+import type {
+  KernelEvents,
+  KernelRuntime,
+  RuntimeFactory,
+  RuntimeOptions,
+} from './kernel/runtime.ts';
 import type { AgentLimits } from './limits.ts';
 import type { GatewayPlace } from './links/gateway-link.ts';
 import type { LogReader } from './links/log-reader.ts';
@@ -16,6 +21,7 @@ import type { MemoryBudget } from './memory/budget.ts';
 import type { Blobs, LogStore, Notify, Peers, Replica, Room } from './ports.ts';
 import type { Saver } from './saving/saver.ts';
 import type { Setup } from './setup/setup.ts';
+import type { Preloader } from './undo/preloader.ts';
 
 /** The system's hosts, the revoked public keys, and the options that the gateway has sent. */
 export interface HostsKnown {
@@ -73,6 +79,8 @@ export interface ReplicaParts {
   outputs: string;
   devices: KernelDevices;
   memory: MemoryBudget;
+  /** Without it, no process is started ahead of an undo or a fork. */
+  preloader?: Preloader;
   saver: Saver | undefined;
   /**
    * Creates the runtime of a kernel process without starting it. A replica's first runtime
@@ -83,8 +91,14 @@ export interface ReplicaParts {
     niced: boolean,
     first: boolean,
     events: KernelEvents,
-    isTemporary?: boolean,
+    role?: RuntimeRole,
   ): KernelRuntime;
+}
+
+/** How a runtime differs from one that starts a kernel's own new process. */
+export interface RuntimeRole extends Pick<RuntimeOptions, 'isTemporary' | 'isAhead'> {
+  /** A runtime that was started ahead, and is continued. */
+  readonly inherited?: KernelRuntime | undefined;
 }
 
 /** Parameters for creating a replica that has no log on this host yet. */

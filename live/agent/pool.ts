@@ -98,18 +98,22 @@ export class Processes {
     return start.finally(() => this.#promised.delete(pooled));
   }
 
-  /** Creates a runtime without starting it. Uses the prewarmed process `pooled` if it fits. */
+  /**
+   * Creates a runtime without starting it. Continues `inherited`, which was started ahead for this
+   * kernel, or else uses the prewarmed process `pooled` if that fits.
+   */
   make(
     options: Omit<RuntimeOptions, 'directory' | 'orphanMs'>,
     pooled: string,
     isTemporary = false,
+    inherited?: KernelRuntime,
   ): KernelRuntime {
     const { userId: user, kernel, spec, isEnvironment = false } = options.meta;
-    const own = this.environments.take(options.meta);
+    const own = inherited || options.isAhead ? undefined : this.environments.take(options.meta);
     const taken = own ?? this.#pooled.get(pooled);
-    // If the environment's own pool supplied the process, end the unused process `pooled`: the
+    // If the process comes from elsewhere, end the unused process `pooled`: the
     // scheduler counts it as taken, and will start a replacement.
-    if (own !== undefined) inBackground(this.#log, 'a process did not end', this.stop(pooled));
+    if (own ?? inherited) inBackground(this.#log, 'a process did not end', this.stop(pooled));
     this.#pooled.delete(pooled);
     this.#user = userOf(options.meta);
     const grants = this.#grants;
@@ -123,7 +127,8 @@ export class Processes {
       directory: this.#folder(),
       orphanMs: this.#orphanMs,
     };
-    return this.#runtimes.make(whole, taken);
+    inherited?.handOver?.(whole);
+    return inherited ?? this.#runtimes.make(whole, taken);
   }
 
   /** Creates the runtime of a kernel that is the agent's own, and so gets no secrets. */

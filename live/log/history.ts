@@ -102,6 +102,15 @@ export class History {
     this.#push({ ...this.head, last: count, nextCellId: '', name }, condition);
   }
 
+  /** Gives a state that was named after the last cell the faults that its verification has found. */
+  amendKept({ unreplicated, stateBytes, ...pins }: Condition): void {
+    const state = this.states.at(-1);
+    if (state?.label.name === undefined) return;
+    if (state.label.last < 0 || state.label.count !== this.head.count) return;
+    const condition = { unreplicated, stateBytes, ...pinFields(pins) };
+    this.states[this.states.length - 1] = { ...state, condition };
+  }
+
   #push(label: StateLabel, { unreplicated, stateBytes, ...pins }: Condition): void {
     const condition = { unreplicated, stateBytes, ...pinFields(pins) };
     this.states.push({ label, condition, back: new Map() });

@@ -335,6 +335,7 @@ export class KernelLog {
     if (history !== undefined) this.#beginCell(history);
     this.count = count ?? this.count;
     this.#take(delta);
+    if (delta.pinKinds?.includes('unverified')) this.history.amendKept(this.condition);
     return true;
   }
 

@@ -1,9 +1,12 @@
 import type { Stats } from 'node:fs';
 import { lstat, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import pMap from 'p-map';
 import { FileHash, hashOf } from '../../files/hash-threads.ts';
 
 /** Files up to this size are hashed on the main thread, larger files in a worker thread. */
 const AT_ONCE_BYTES = 2 ** 20;
+const AT_ONCE = 4;
 const MAX_CHECKED = 10_000;
 /** How long a computed hash is trusted. After that the disk may have corrupted the file. */
 const FRESH_MS = 60_000;
@@ -28,23 +31,47 @@ export function noteChecked(file: Stats, hash: string): void {
   void remember(file, Promise.resolve(hash));
 }
 
-/** Whether the cache has this hash for the unmodified file. Does not read the file. */
-export async function wasChecked(path: string, hash: string): Promise<boolean> {
+/**
+ * Whether the cache has this hash for the unmodified file. Does not read the file. `folder` holds
+ * the blobs of the kernel that asks.
+ */
+export async function wasChecked(path: string, hash: string, folder: string): Promise<boolean> {
   try {
-    return (await freshHash(await lstat(path))) === hash;
+    const file = await lstat(path);
+    return (await (freshHash(file) ?? freshHash(file, folder))) === hash;
   } catch {
     return false;
   }
 }
 
-function freshHash(file: Stats): Promise<string> | undefined {
-  const known = checked.get(keyOf(file));
+/**
+ * Lets the fork whose blobs are in `folder` trust earlier hashes of the files that are unmodified.
+ * Hashing again would only guard against a disk's decay, so call this while the originals live.
+ */
+export async function trustForFork(
+  folder: string,
+  blobs: readonly { hash: string }[],
+): Promise<void> {
+  for (const { hash } of blobs) {
+    const file = await lstat(join(folder, hash)).catch(() => undefined);
+    const known = file && checked.get(keyOf(file));
+    if (known) void remember(file, known.hash, folder);
+  }
+}
+
+/** Hashes the blobs in `folder` on several threads, unless that was done a moment ago. */
+export async function checkAll(folder: string, blobs: readonly { hash: string }[]): Promise<void> {
+  await pMap(blobs, ({ hash }) => checkedSize(join(folder, hash), hash), { concurrency: AT_ONCE });
+}
+
+function freshHash(file: Stats, onlyFor = ''): Promise<string> | undefined {
+  const known = checked.get(keyOf(file) + onlyFor);
   return known !== undefined && performance.now() - known.at < FRESH_MS ? known.hash : undefined;
 }
 
-function remember(file: Stats, hash: Promise<string>): Promise<string> {
-  checked.delete(keyOf(file));
-  checked.set(keyOf(file), { hash, at: performance.now() });
+function remember(file: Stats, hash: Promise<string>, onlyFor = ''): Promise<string> {
+  checked.delete(keyOf(file) + onlyFor);
+  checked.set(keyOf(file) + onlyFor, { hash, at: performance.now() });
   if (checked.size > MAX_CHECKED) checked.delete(checked.keys().next().value!);
   return hash;
 }

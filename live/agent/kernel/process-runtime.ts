@@ -34,11 +34,13 @@ import { notifyLoaded } from './loaded-ahead.ts';
 import type { KernelPlace, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
 import { RoomChannel } from './room/channel.ts';
+import type { MakeGpuRoom } from './room/request.ts';
 import type {
   ApplyResult,
   CellResult,
   CellRun,
   CompareOutcome,
+  ImportRequest,
   KernelRuntime,
   LoadProgress,
   Pause,
@@ -70,6 +72,8 @@ const LATE_OUTPUT = /^(stream|display_data|update_display_data|error|clear_outpu
 const NOTHING: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
 
 const UPKEEP_MS = 5_000;
+/** An undo or a fork that takes the process waits for its imports, so they must not hang. */
+const MAX_PRELOAD_MS = 120_000;
 /** Most times that recording is repeated after disk space was freed for it. */
 const MAX_RETRIES = 5;
 
@@ -88,7 +92,11 @@ interface Running {
 /** KernelRuntime over an operating system process; see runtime.ts for the contract. */
 export class ProcessRuntime implements KernelRuntime {
   lastCollect = { cpuMs: 0, isQuiet: false, gaveWay: false };
-  readonly #options: RuntimeOptions;
+  loaded: KernelRuntime['loaded'];
+  #options: RuntimeOptions;
+  /** The rights and secrets with which the process was started. */
+  #grant: Grant | undefined;
+  #preloading: Promise<unknown> = Promise.resolve();
   readonly #host: RuntimeHost;
   readonly #limits: KernelLimits;
   readonly #startQueue: StartQueue;
@@ -191,6 +199,8 @@ export class ProcessRuntime implements KernelRuntime {
       await pause(this.#limits.standbyDelayMs);
     if (!niced || this.#taken !== undefined) this.#hurry.abort();
     const grant = (await this.#options.grant?.(this.#stopped.signal)) ?? {};
+    if (this.#kernel !== undefined && (await this.#keepsHandedOver(this.#kernel, grant))) return;
+    this.#grant = grant;
     await this.#startQueue.run(this.#hurry.signal, () => this.#start(grant));
   }
 
@@ -221,6 +231,64 @@ export class ProcessRuntime implements KernelRuntime {
     if ((await this.#options.events.stopRequested?.()) ?? true) await process.kill();
   }
 
+  async preload(request: ImportRequest): Promise<boolean> {
+    const kernel = this.#usable('import');
+    if (!this.#helper) return false;
+    const asked = kernel.ask('shell', 'nbos_preload_request', request, MAX_PRELOAD_MS);
+    this.#preloading = asked.then(({ isDone }) => isDone === true);
+    return (await this.#preloading) === true;
+  }
+
+  handOver(options: RuntimeOptions): void {
+    this.#options = { ...options, directory: this.#options.directory };
+    this.#state = 'starting';
+    this.prioritize();
+  }
+
+  /** Connects a process that was started ahead to its kernel, or ends it and resolves false. */
+  async #keepsHandedOver(kernel: BareKernel, grant: Grant): Promise<boolean> {
+    const { blobs, isAhead } = this.#options;
+    const assign = async (): Promise<boolean> => {
+      if (!isDeepStrictEqual(grant, this.#grant) || (await this.#preloading) === false)
+        return false;
+      if (await kernel.isOutdated()) return false;
+      const before = this.#exchange!.folders;
+      const folders = before.inside
+        ? await kernel.process!.folders(blobs)
+        : { ...before, shown: blobs };
+      this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
+      const content = {
+        blobs: (folders.inside ?? folders).shown,
+        notebook: this.#notebook,
+        isAhead,
+      };
+      return (await kernel.ask('shell', 'nbos_assign_request', content))['status'] === 'ok';
+    };
+    const isKept = (await assign().catch(() => false)) && kernel.dead === '' && !this.#stopping;
+    if (isKept) this.#state = 'ready';
+    else await this.#dropProcess(kernel);
+    return isKept;
+  }
+
+  async #dropProcess(kernel: BareKernel): Promise<void> {
+    kernel.handOver({ message: () => {}, ownOutput: () => {}, exit: () => {} });
+    this.#upkeep?.stop();
+    this.#guard?.stop();
+    this.loaded = undefined;
+    this.#preloading = Promise.resolve();
+    await kernel.kill();
+    await (await this.#gpuRoom)?.close();
+    await this.#exchange?.folders.remove();
+    this.#kernel = undefined;
+    this.#gpuRoom = undefined;
+    if (!this.#stopping) this.#state = 'starting';
+  }
+
+  get #notebook(): string {
+    const meta = this.#options.latestMeta?.() ?? this.#options.meta;
+    return meta.path && join(meta.movedTo ?? meta.cwd, basename(meta.path));
+  }
+
   async #takePooled(rights: Rights): Promise<BareKernel | undefined> {
     const taken = this.#taken;
     const isOutdated =
@@ -233,7 +301,7 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   async #fresh(rights: Rights, secrets: Secrets): Promise<BareKernel> {
-    const { meta, directory, niced } = this.#options;
+    const { meta, directory, niced, isAhead = false } = this.#options;
     // Python gets secrets through the helper, since the engine stores a container's env on disk.
     const env = meta.language === 'python' ? meta.env : { ...meta.env, ...secrets };
     const options = {
@@ -241,7 +309,7 @@ export class ProcessRuntime implements KernelRuntime {
       ...(await this.#host.place.launch({ ...meta, env, rights })),
       directory,
       niced,
-      pooled: false,
+      pooled: isAhead,
       python: meta.language === 'python',
       limits: this.#limits,
       log: this.#host.log,
@@ -250,13 +318,14 @@ export class ProcessRuntime implements KernelRuntime {
   }
 
   async #setUp(kernel: BareKernel, secrets: Secrets): Promise<void> {
-    const { blobs, isTemporary, latestMeta } = this.#options;
+    const { blobs, isTemporary, isAhead, latestMeta } = this.#options;
     const folders = await kernel.process!.folders(blobs);
     const meta = latestMeta?.() ?? this.#options.meta;
     this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
-    const { allocationFailed } = this.#options.events;
-    if (allocationFailed && !this.#stopping)
-      this.#gpuRoom = RoomChannel.open(folders, allocationFailed, this.#host.log);
+    // Look the handler up for each request, because `handOver` replaces it.
+    const makeRoom: MakeGpuRoom = (request) => this.#options.events.allocationFailed!(request);
+    if (this.#options.events.allocationFailed && !this.#stopping)
+      this.#gpuRoom = RoomChannel.open(folders, makeRoom, this.#host.log);
     const content = {
       gpuRoom: (await this.#gpuRoom)?.path,
       hostGpus: meta.sessionType === JOB_SESSION ? 0 : this.#options.hostGpus,
@@ -265,12 +334,13 @@ export class ProcessRuntime implements KernelRuntime {
       blobs: (folders.inside ?? folders).shown,
       home: kernel.rights.account === undefined ? '' : kernel.home,
       cwd: meta.cwd,
-      notebook: meta.path && join(meta.movedTo ?? meta.cwd, basename(meta.path)),
+      notebook: this.#notebook,
       env: meta.env,
       secrets,
       hashSeed: meta.hashSeed,
       lifeline: kernel.process!.lifeline,
       isTemporary,
+      isAhead,
       quotaBytes: this.#host.quotaBytes,
       outputBytes: this.#limits.outputBytes,
       outputBuffers: this.#limits.outputBuffers,
@@ -453,11 +523,15 @@ export class ProcessRuntime implements KernelRuntime {
       const waiting = (answer['waiting'] ?? []) as readonly string[];
       this.#cuda.learn(answer['gpu']);
       if (outdated.length > 0) return { failed, outdated };
-      return {
+      const unloadable = answer['unloadable'] as ApplyResult['unloadable'];
+      const result = {
         failed,
         ...(recovered.length > 0 && { recovered }),
         ...(waiting.length > 0 && { waiting }),
+        ...(unloadable && { unloadable }),
       };
+      if (state.isSuccessor) this.loaded = { units: state.units, result };
+      return result;
     } finally {
       this.#applying = false;
     }

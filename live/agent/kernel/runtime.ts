@@ -82,6 +82,15 @@ export interface KernelRuntime {
   resume(): void;
   /** Removes the process's hard links to blobs that the host has deleted, to free their space. */
   releaseBlobs?(): Promise<void>;
+  /** Imports libraries ahead. False if that failed, or if the process already has other imports. */
+  preload?(request: ImportRequest): Promise<boolean>;
+  /**
+   * Gives a process that was started ahead to a kernel, which then calls `start`. That replaces the
+   * process if it has died, or if packages, rights or secrets have changed since.
+   */
+  handOver?(options: RuntimeOptions): void;
+  /** What the process has loaded as a successor, before `handOver`. */
+  readonly loaded?: { readonly units: readonly Unit[]; readonly result: ApplyResult } | undefined;
   /** Gives the process normal CPU priority from now on. */
   prioritize(): void;
   /**
@@ -151,6 +160,8 @@ export interface RuntimeOptions {
   watchdog?: StallWatchdog | undefined;
   /** The process only verifies saved variables, so that its death loses nothing. */
   isTemporary?: boolean;
+  /** The process is started before a kernel needs it, and is passed on with `handOver`. */
+  isAhead?: boolean;
   /** How many GPUs a cell could ask for on this host. */
   hostGpus?: number;
   /**
@@ -234,6 +245,8 @@ export interface StateUpdate extends Partial<ShownDevices> {
   keepsExcluded?: boolean;
   /** Another replica runs the cells, so loading must change no file. */
   isStandby?: boolean;
+  /** The process loads the target of an undo, before it becomes the kernel's process. */
+  isSuccessor?: boolean;
   /** modules whose import has timed out twice: the variables that need them are left out */
   hungImports?: readonly string[];
   /** The kernel's latest Jupyter execution count. */
@@ -264,6 +277,16 @@ export interface ApplyResult {
    * loaded: only a fresh process can match the other replicas.
    */
   outdated?: readonly string[];
+  /** Only for a successor: the variables among `failed` that a cell would not get either. */
+  unloadable?: readonly { names: readonly string[]; message: string }[];
+}
+
+/** What a process imports before it knows the state that it will load. */
+export interface ImportRequest {
+  /** The list of imports, and the settings on which they depend, with inline content. */
+  readonly units: readonly Unit[];
+  /** Those settings in the kernel's current state. */
+  readonly later: readonly Unit[];
 }
 
 /** Creates an agent's kernel processes. Tests and benchmarks substitute a lightweight one. */

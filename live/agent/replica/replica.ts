@@ -10,7 +10,15 @@ import { bytesOf, streamNote } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { OpenPrompt } from '../../jupyter/open-prompt.ts';
 import { filesOf } from '../../log/delta.ts';
-import type { AbortEntry, Delta, EndEntry, KernelMeta, LogEntry, Unit } from '../../log/entries.ts';
+import {
+  type AbortEntry,
+  type Delta,
+  type EndEntry,
+  type KernelMeta,
+  type LogEntry,
+  UNFINISHED_FORK,
+  type Unit,
+} from '../../log/entries.ts';
 import type { Applied, KernelLog } from '../../log/kernel-log.ts';
 import { allHeldBy, shortageOf } from '../../log/losses.ts';
 import { heldBy, isPinned, keepLevelOf, lagOf, pinReason } from '../../log/pins.ts';
@@ -30,8 +38,9 @@ import type {
   StateReport,
   SuspendAnswer,
 } from '../../wire/messages.ts';
+import { checkAll } from '../blobs/checked.ts';
 import { DeviceGuard } from '../gpu/device-guard.ts';
-import type { PortBridge } from '../kernel/runtime.ts';
+import type { KernelRuntime, PortBridge } from '../kernel/runtime.ts';
 import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
 import type { FoundGroup } from '../raft/identity.ts';
@@ -40,9 +49,11 @@ import { silenceOf } from '../supervisor/fence.ts';
 import type { ClientChannel, KernelProcess, ProcessEvent } from '../supervisor/kernel-process.ts';
 import { Supervisor, type SupervisorDependencies } from '../supervisor/runner.ts';
 import { type Cell, isCellInProcess } from '../supervisor/state.ts';
-import { prepareUndo } from '../undo/before-cell.ts';
+import { keptWarning, prepareUndo } from '../undo/before-cell.ts';
 import { runCommand } from '../undo/commands.ts';
 import { forkedState } from '../undo/fork.ts';
+import { wishOf } from '../undo/preload-wish.ts';
+import { Successor } from '../undo/successor.ts';
 import { Backlog } from './backlog.ts';
 import { Changes } from './changes.ts';
 import { Decider } from './decider.ts';
@@ -85,6 +96,7 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #outputs: OutputGate;
   readonly #changes: Changes;
   readonly #verifier: Verifier;
+  readonly #successor: Successor;
   readonly #backlog: Backlog;
   readonly #decider: Decider;
   readonly #saving: ReplicaSaving;
@@ -111,6 +123,12 @@ export class KernelReplica implements Replica, GroupMachine {
   #lastStarted = -1;
   /** the cell that was last told that it may not be undoable */
   #lastWarned = -1;
+  /** the name that `%keep` gave the current state, until that state is verified */
+  #keptName: string | undefined;
+  /** whether this kernel has used `nbos exec`, undo or fork, and so gets a preloaded process */
+  #wantsPreloading = false;
+  /** true while a committed undo replaces the process */
+  #isUndoing = false;
 
   constructor(options: ReplicaOptions, found: FoundGroup) {
     const { kernel, blobs, limits, now, log, notify, devices, outputs, peers, saver } = options;
@@ -150,13 +168,30 @@ export class KernelReplica implements Replica, GroupMachine {
               events.died(exit);
               if (isOutOfMemory) onOutOfMemory();
             };
-            return options.makeRuntime(table.log.meta!, niced, false, { ...events, died }, true);
+            return options.makeRuntime(
+              table.log.meta!,
+              niced,
+              false,
+              { ...events, died },
+              { isTemporary: true },
+            );
           },
           notify: () => undefined,
         }),
       onChange: () => this.#dead || this.#reporter.sendState(),
     });
     this.#verifier = verifier;
+    this.#successor = new Successor({
+      ...deps,
+      memory: options.memory,
+      ensure: async (units) => {
+        await supervised.ensure(units);
+        await checkAll(blobs.directory(kernel), filesOf(units));
+      },
+      make: (mayBePreloaded) =>
+        this.#makeAhead(false, mayBePreloaded ? this.#takePreloaded() : undefined),
+      verifyStaying: (stays, describe) => verifier.verifyStaying(stays, describe),
+    });
     this.#backlog = new Backlog({ ...deps, devices, verifier, changes: this.#changes });
     this.#decider = new Decider({ ...deps, peers, changes: this.#changes, outputs: this.#outputs });
     const saving = new ReplicaSaving({ ...deps, saver, blobs, changes: this.#changes });
@@ -186,6 +221,7 @@ export class KernelReplica implements Replica, GroupMachine {
         log: () => table.log,
         held: () => this.#backlog.held,
         isSaved: () => this.#isSaved,
+        hasKeptToVerify: () => this.#keptName !== undefined && table.log.runsCountedCell,
         survivors: () => table.survivors(),
         silentMs: () => silenceOf(this.#group.voterHosts, peers, now()),
         gatewaySilentMs: () => peers.gatewaySilentMs(),
@@ -197,20 +233,30 @@ export class KernelReplica implements Replica, GroupMachine {
         await ensure(units);
         await this.#saving.fetchHistory();
       },
-      runCommand: (command) =>
-        runCommand(
-          { table, saving: this.#backlog, whyOff: table.whyNoHistory, usesGpus, ensure },
-          command,
-        ),
+      runCommand: async (command) => {
+        if (command.name === 'undo') this.#say(await this.#verifyKept());
+        const mayLoadAhead = this.#options.preloader && this.#verifier.status !== undefined;
+        const loadSuccessor = mayLoadAhead
+          ? (delta: Delta) => this.#successor.load(delta)
+          : undefined;
+        const parts = { table, saving: this.#backlog, whyOff: table.whyNoHistory };
+        return runCommand({ ...parts, usesGpus, ensure, loadSuccessor }, command);
+      },
       prepareUndo: () => this.#prepareUndo(),
       make: (first, events) =>
-        makeRuntime(table.log.meta ?? this.#meta, niced && !this.#isExecutor, first, {
-          ...events,
-          ...(this.#options.limits.askForRoom > 0 &&
-            this.#options.devices.open && {
-              allocationFailed: (request) => this.#supervisor.makeRoom(request),
-            }),
-        }),
+        makeRuntime(
+          table.log.meta ?? this.#meta,
+          niced && !this.#isExecutor,
+          first,
+          {
+            ...events,
+            ...(this.#options.limits.askForRoom > 0 &&
+              this.#options.devices.open && {
+                allocationFailed: (request) => this.#supervisor.makeRoom(request),
+              }),
+          },
+          { inherited: this.#takeAhead(first) },
+        ),
       notify: (event) => this.#hear(event),
       conclude: (start, outcome) => {
         // Defer the proposal: this may run while a log entry is applied, when proposing is not
@@ -261,10 +307,54 @@ export class KernelReplica implements Replica, GroupMachine {
 
   async #prepareUndo(): Promise<void> {
     const cell = this.#cell;
-    const warning = await prepareUndo({ table: this.#table, saving: this.#backlog }, this.#isSaved);
+    const parts = { table: this.#table, saving: this.#backlog };
+    let warning = await this.#verifyKept();
+    if (cell && isFromGuest(cell.submit)) warning += await prepareUndo(parts, this.#isSaved);
     if (cell === undefined || cell !== this.#cell || cell.start.cell === this.#lastWarned) return;
     if (warning !== '') this.#lastWarned = cell.start.cell;
     this.#say(warning);
+  }
+
+  /** Finishes the verification that `%keep` has left to a pause. Returns a warning, or ''. */
+  async #verifyKept(): Promise<string> {
+    const name = this.#keptName;
+    if (name === undefined) return '';
+    await this.#verifier.verify();
+    if (this.#cell !== undefined) this.#keptName = undefined;
+    return keptWarning(this.#log, name, this.#verifier.problem);
+  }
+
+  /** Creates a runtime that clients do not hear until it is handed over. */
+  #makeAhead(niced: boolean, inherited?: KernelRuntime): KernelRuntime {
+    const { makeRuntime, limits, devices } = this.#options;
+    const ignore = (): void => undefined;
+    const asksForRoom = limits.askForRoom > 0 && devices.open;
+    const events = {
+      message: ignore,
+      saved: ignore,
+      died: ignore,
+      ...(asksForRoom && { allocationFailed: async () => false }),
+    };
+    return makeRuntime(this.#log.meta!, niced, false, events, { isAhead: true, inherited });
+  }
+
+  /** The process that was started ahead of the undo or the fork for which one is needed now. */
+  #takeAhead(isFirst: boolean): KernelRuntime | undefined {
+    if (this.#isUndoing) return this.#successor.take() ?? this.#takePreloaded();
+    const isNewFork = isFirst && (this.latestMeta ?? this.#meta).sessionType === UNFINISHED_FORK;
+    return isNewFork ? this.#takePreloaded() : undefined;
+  }
+
+  #takePreloaded(): KernelRuntime | undefined {
+    return this.#options.preloader?.take(this.latestMeta ?? this.#meta);
+  }
+
+  #wishForPreloading(isForFork = false): void {
+    const { preloader, blobs } = this.#options;
+    const { meta } = this.#log;
+    if (!this.#wantsPreloading || !meta || meta.visits || this.#process.generation === 0) return;
+    const wish = wishOf(this.#log, blobs.directory(this.kernel), isForFork);
+    if (wish !== undefined) preloader?.want({ ...wish, meta, make: () => this.#makeAhead(true) });
   }
 
   #hear(event: ProcessEvent): void {
@@ -354,6 +444,7 @@ export class KernelReplica implements Replica, GroupMachine {
         if (this.#isExecutor && this.#changes.confirmed(entry.n))
           this.#recorded(entry.delta, this.#isCellInProcess, this.#process.rechecks);
         else this.#process.changed(0);
+        if (this.#isExecutor && !this.#isCellInProcess) this.#wishForPreloading();
         this.#reporter.sendState();
         break;
       case 'saved':
@@ -381,6 +472,8 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#prompt.withdraw();
     if (executor !== this.member) {
       this.#verifier.forget();
+      this.#keptName = undefined;
+      this.#options.preloader?.forget(this.kernel);
       // The cell runs on another replica. Restart the local process if it has threads, unsaved
       // changes or GPU state from earlier cells, because those are now obsolete.
       const lives = this.#log.pinned.length > 0 || this.#changes.isAhead;
@@ -429,18 +522,33 @@ export class KernelReplica implements Replica, GroupMachine {
     if (hasRun && this.#process.wantsVerification) this.#verifier.request();
     const ranIn = hasRun ? this.#process.generation : undefined;
     if (isCommitted && isOwn) this.#changes.afterCell(entry.n ?? 0, ranIn);
-    if (isCommitted && hasRun)
-      this.#backlog.afterCell(entry.timings, isFromGuest(this.#cell!.submit));
+    const isGuest = isOwn && isFromGuest(this.#cell!.submit);
+    if (isCommitted && hasRun) this.#backlog.afterCell(entry.timings, isGuest);
     if (isOwn) this.#supervisor.send({ kind: 'cell-decided', isCommitted });
-    if (isCommitted && entry.command?.is === 'undo') {
-      if (entry.command.replacesProcesses) this.#supervisor.send({ kind: 'outdated' });
-      else if (isOwn) this.#process.loadUndo();
+    const command = isCommitted ? entry.command : undefined;
+    if (command?.is === 'undo' && command.replacesProcesses) this.#replaceForUndo();
+    else if (command?.is === 'undo' && isOwn) this.#process.loadUndo();
+    if (command?.is === 'keep' && isOwn) {
+      this.#keptName = command.name;
+      this.#verifier.request();
     }
+    this.#successor.discard();
+    this.#wantsPreloading ||= isGuest || command?.is === 'undo' || command?.is === 'keep';
+    if (isOwn) this.#wishForPreloading();
     if (isCommitted) this.#reporter.sendState(entry.timings.captureMs + entry.timings.saveMs);
+  }
+
+  #replaceForUndo(): void {
+    if (this.#successor.isLoaded) this.#verifier.undone();
+    this.#isUndoing = true;
+    this.#supervisor.send({ kind: 'outdated' });
+    this.#isUndoing = false;
   }
 
   #startOver(): void {
     this.#verifier.forget();
+    this.#keptName = undefined;
+    this.#options.preloader?.forget(this.kernel);
     this.#supervisor.send({ kind: 'reset' });
     this.#reporter.sendState(0);
   }
@@ -487,6 +595,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { kernel, member } = this;
     this.#options.notify({ t: 'replica-failed', kernel, member, code, message });
     this.#inBackground('a temporary process did not end', this.#verifier.stop());
+    this.#successor.discard();
     const why = `The log on this host failed: ${message}.`;
     this.#supervisor.send({ kind: 'cell-failed', message: why });
     this.#inBackground('a kernel process did not end', this.#supervisor.stop(false));
@@ -525,6 +634,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const maySave = isIdle && this.#isExecutor && !this.#supervisor.betweenCells.isInGpuCallback;
     this.#changes.tick(maySave && this.#backlog.isSaveDue, () => this.#backlog.saveInPause());
     this.#verifier.tick();
+    this.#successor.tick(!isIdle);
     this.#saving.tick();
   }
 
@@ -655,6 +765,7 @@ export class KernelReplica implements Replica, GroupMachine {
         throw new NbosError('change-refused', 'a cell has started meanwhile');
       if (keepLevelOf(this.#log) > keepLevel) return this.#reporter.state();
     }
+    this.#options.preloader?.forget(this.kernel);
     await this.#supervisor.rest();
     return undefined;
   }
@@ -700,6 +811,8 @@ export class KernelReplica implements Replica, GroupMachine {
     await this.#flush(false);
     const state = forkedState(this.#log, source);
     await this.#options.blobs.ensure(this.kernel, filesOf(state.delta.units), this.#group.hosts);
+    this.#wantsPreloading = true;
+    this.#wishForPreloading(source.at === undefined);
     return state;
   }
 
@@ -775,10 +888,12 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#dead = true;
     this.#decider.stop();
     this.#saving.stop();
+    this.#options.preloader?.forget(this.kernel);
     await Promise.all([
       this.#group.stop(),
       this.#supervisor.stop(how === 'purge'),
       this.#verifier.stop(),
+      this.#successor.close(),
     ]);
     await outputs.close();
     if (how === 'leave') return;

@@ -15,6 +15,7 @@ import type {
 } from '../../wire/messages.ts';
 import type { AgentOptions, FreshReplica } from '../agent-options.ts';
 import type { PeerBlobs } from '../blobs/blobs.ts';
+import { trustForFork } from '../blobs/checked.ts';
 import type { DeviceGuard } from '../gpu/device-guard.ts';
 import { shieldKernels, unshieldKernels } from '../kernel/users/oom-rank.ts';
 import type { PeerLinks } from '../links/peers.ts';
@@ -28,6 +29,7 @@ import { type Ground, restoreGroup } from '../raft/restore.ts';
 import { type AsidePlace, mayBeLastCopy, type Successor, setAside } from '../raft/set-aside.ts';
 import type { Saver } from '../saving/saver.ts';
 import type { DiskRoom } from '../undo/disk-room.ts';
+import { Preloader } from '../undo/preloader.ts';
 import { Watchdog } from '../watchdog/watchdog.ts';
 import { Resting } from './resting.ts';
 
@@ -80,6 +82,7 @@ export class Replicas {
   readonly #resting: Resting;
   readonly #watchdog: Watchdog;
   readonly #memory: MemoryBudget;
+  readonly #preloader: Preloader;
   #heartbeats = 0;
 
   constructor(deps: ReplicasDependencies) {
@@ -95,6 +98,8 @@ export class Replicas {
           ? unshieldKernels(this.#pids())
           : shieldKernels(this.#pids(), totalMb),
     });
+    const now = (): number => performance.now();
+    this.#preloader = new Preloader({ memory: this.#memory, log: deps.options.log, now });
   }
 
   /** The kernels' main processes, as far as this agent can see them. */
@@ -286,10 +291,13 @@ export class Replicas {
   async fork(request: Extract<GatewayRequest, { t: 'fork-replica' }>): Promise<ForkedState> {
     const { blobs } = this.#deps;
     const { kernel, member, to, hosts } = request;
-    const state = await this.get(kernel, member).fork(request);
+    const source = this.get(kernel, member);
+    const state = await source.fork(request);
     await this.#work.run(to, async () => {
       try {
         await blobs.share(kernel, to, filesOf(state.delta.units), hosts);
+        if (source.position().process === 'ready')
+          await trustForFork(blobs.directory(to), filesOf(state.delta.units));
       } finally {
         if (!this.#replicas.has(to)) await blobs.remove(to);
       }
@@ -397,6 +405,7 @@ export class Replicas {
 
   /** Stops all replicas, keeping their logs and files. */
   async close(): Promise<void> {
+    await this.#preloader.close();
     await this.#work.settled();
     const { log } = this.#deps.options;
     await Promise.all(
@@ -456,6 +465,7 @@ export class Replicas {
         room,
         devices: guard.devicesOf(kernel),
         memory: this.#memory,
+        preloader: this.#preloader,
         rests: this.#resting.has(kernel),
         notify: (notice, frames) => {
           if (notice.t === 'replica-failed') this.#heardFailure(kernel, notice);
@@ -463,20 +473,27 @@ export class Replicas {
         },
         log: options.log,
         outputs: join(options.folder, 'outputs', kernel),
-        makeRuntime: (meta, nicedNow, first, events, isTemporary) => {
+        makeRuntime: (
+          meta,
+          nicedNow,
+          first,
+          events,
+          { isTemporary, isAhead = false, inherited } = {},
+        ) => {
           const taken = first ? (this.#pooled.get(kernel) ?? '') : '';
           const runtime = {
             meta,
             latestMeta: () => this.#replicas.get(kernel)?.latestMeta,
             blobs: directory,
             niced: nicedNow,
+            isAhead,
             events,
             watchdog: this.#watchdog,
             hostGpus: options.gpuAccess?.count ?? 0,
             makeRoom: (bytes: number, failures: number) =>
               this.#deps.diskRoom.onDisk(kernel, bytes, failures),
           };
-          return processes.make(runtime, taken, isTemporary);
+          return processes.make(runtime, taken, isTemporary, inherited);
         },
       },
       fresh,

@@ -243,6 +243,40 @@ export class Verifier {
   }
 
   /**
+   * Before an undo replaces the process: compares the unverified variables that the undo leaves as
+   * they are with their copies in the successor. False if one differs, or has changed meanwhile.
+   */
+  async verifyStaying(
+    stays: (id: string) => boolean,
+    describe: (ids: readonly string[]) => Promise<string | undefined>,
+  ): Promise<boolean> {
+    const { process, changes } = this.#deps;
+    if (this.#state.is === 'running') await this.#state.done;
+    const left = new Set([...(this.#work?.pending ?? [])].filter(stays));
+    const hasWork = left.size > 0;
+    while (left.size > 0) {
+      const ids = [...left].slice(0, UNITS_PER_REQUEST);
+      const copies = await describe(ids);
+      if (copies === undefined) return false;
+      const versions = Object.fromEntries(ids.map((id) => [id, this.#versionOf(id)]));
+      const outcomes = await process.use((runtime) => runtime.compare!(copies, versions));
+      const answered = ids.filter((id) => Object.hasOwn(outcomes, id));
+      if (answered.length === 0 || answered.some((id) => outcomes[id] === 'outdated')) return false;
+      for (const id of answered) {
+        left.delete(id);
+        if (outcomes[id] === 'skipped') this.#skipped.add(id);
+      }
+    }
+    if (hasWork) await changes.collect();
+    return !this.#isPinnedBy('unverified');
+  }
+
+  /** Call when an undo replaces the process after `verifyStaying`. The other originals are undone. */
+  undone(): void {
+    this.#latest = undefined;
+  }
+
+  /**
    * On a standby: loads the requested variables and returns their fingerprints. Undefined if this
    * replica has no process that could load them.
    */

@@ -1,6 +1,5 @@
 import type { GpuWork } from '../../../core/state/kept.ts';
 import { workOf } from '../../api/job-types.ts';
-import { isFromGuest } from '../../jupyter/guest.ts';
 import { GRACE_PERIOD } from '../../log/grace-period.ts';
 import type { Context } from './context.ts';
 import type { Outcome } from './events.ts';
@@ -32,7 +31,7 @@ export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 
       retryAt: 0,
       replacements: 0,
       isProbed: false,
-      awaitsSave: isFromGuest(submit),
+      isUndoPrepared: false,
       isRenewed: false,
       borrows: false,
     },

@@ -15,6 +15,8 @@ export interface ReplicaView {
   held(): string;
   /** Whether the log has all changes that the process has made. */
   isSaved(): boolean;
+  /** Whether `%keep` has named the current state, which is still to be verified. */
+  hasKeptToVerify(): boolean;
   /** A sentence on which variables survive the death of the process. */
   survivors(): string;
   /**

@@ -250,6 +250,11 @@ export class KernelProcess {
   }
 
   started(): void {
+    const loaded = this.#life?.runtime.loaded;
+    if (loaded !== undefined) {
+      this.#units.markApplied({ units: loaded.units, dropped: [] });
+      this.#units.note(loaded.result);
+    }
     this.#report({ kind: 'started' });
     for (const { channel, message } of this.#queued.splice(0)) this.send(channel, message);
     this.#sync();

@@ -1,4 +1,5 @@
 import { parseObject } from '../../jupyter/fields.ts';
+import { isFromGuest } from '../../jupyter/guest.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
 import {
   type HistoryCommand,
@@ -41,7 +42,8 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
     case 'count': {
       const command = commandOf(context, cell);
       if (command !== undefined) return { to: 'command', command };
-      if (phase.awaitsSave) return { to: 'prepare-undo' };
+      if (!phase.isUndoPrepared && (isFromGuest(cell.submit) || context.replica.hasKeptToVerify()))
+        return { to: 'prepare-undo' };
       const mayLack = facts.hasWaiting || cell.start.devices.length < (kept?.cards.length ?? 0);
       const onDemand = isOnDemand(cell);
       if (!mayLack && !onDemand) return 'book';
@@ -124,7 +126,7 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
     default:
   }
   if (task.to === 'run') begin(context, cell);
-  else if (task.to === 'prepare-undo') phase.awaitsSave = false;
+  else if (task.to === 'prepare-undo') phase.isUndoPrepared = true;
   else if (task.to === 'load' && phase.stage === 'load-gpu') enter(context, phase, 'run');
   else if (task.to === 'vacate' && context.ledger.kept()) perform(context, { to: 'verify', cell });
   else if (task.to === 'verify' && phase.stage === 'count')

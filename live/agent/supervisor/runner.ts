@@ -133,7 +133,7 @@ export class Supervisor {
     if (cell?.phase.is !== 'preparing' || this.#deps.now() - cell.acceptedAt < SLOW_HANDOVER_MS)
       return '';
     if (this.state.task?.to === 'prepare-undo')
-      return 'earlier cells are being saved, so that it can be undone';
+      return 'the variables are being saved or verified, so that it can be undone';
     if (this.state.task?.to === 'restore') return 'its GPU memory is coming back from RAM';
     return this.#deps.devices.awaitsOthers() ? 'idle notebooks are making room on its GPU' : '';
   }

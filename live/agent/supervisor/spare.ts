@@ -12,6 +12,11 @@ const BYTES_A_MODULE = 28;
 /** A rough size of one imported module in memory. */
 const MB_A_MODULE = 0.15;
 
+/** Estimates the memory that the modules in a saved list of imports take. */
+export function importsMb(imports: Unit | undefined): number {
+  return ((imports?.skeleton.bytes ?? 0) / BYTES_A_MODULE) * MB_A_MODULE;
+}
+
 /**
  * A spare is any standby but the first. Libraries such as PyTorch take hundreds of MB per process,
  * so if a kernel imports many modules, a spare only fetches its blobs and loads them on demand.
@@ -43,9 +48,8 @@ export class Spare {
 
   /** Estimates what loading `units` adds to a process that has the imports `loaded`. */
   growthMb(units: readonly Unit[], loaded: Unit | undefined): number {
-    const listBytes = (imports: Unit | undefined): number => imports?.skeleton.bytes ?? 0;
-    const newBytes = listBytes(units.find(({ id }) => id === IMPORTS)) - listBytes(loaded);
-    return copyingLoadMb(units) + (Math.max(0, newBytes) / BYTES_A_MODULE) * MB_A_MODULE;
+    const newMb = importsMb(units.find(({ id }) => id === IMPORTS)) - importsMb(loaded);
+    return copyingLoadMb(units) + Math.max(0, newMb);
   }
 
   /** Fetches the blob files of all saved variables to this host, without loading them. */

@@ -122,8 +122,7 @@ export interface Preparing {
   retryAt: number;
   replacements: number;
   isProbed: boolean;
-  /** Whether the earlier cells must still be saved, so that this one can be undone. */
-  awaitsSave: boolean;
+  isUndoPrepared: boolean;
   /** A new process was tried for the GPUs that the cell is about to ask for. */
   isRenewed: boolean;
   /** The cell uses variables on the process's GPUs without leasing them. */
@@ -153,7 +152,7 @@ export type SuspensionRequest =
 export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'load' }
   | { readonly to: 'command'; readonly command: HistoryCommand }
-  /** Saves the earlier cells before a cell whose client makes no pauses for that. */
+  /** Saves the earlier cells for a client that makes no pauses, and verifies a named state. */
   | { readonly to: 'prepare-undo' }
   /** Asks how many GPUs this code needs; see `KernelCuda.needs`. */
   | { readonly to: 'count'; readonly code: string; readonly onDemand: boolean }

@@ -1,6 +1,8 @@
 import { Room } from '../../log/history-room.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import { pinsOf } from '../../log/pins.ts';
 import type { CommandDependencies } from './commands.ts';
-import { sizeText } from './target.ts';
+import { gapsOf, listText, sizeText } from './target.ts';
 
 /**
  * Saves the earlier cells that still wait for a pause, so that the next cell can be undone. Returns
@@ -21,4 +23,11 @@ export async function prepareUndo(
   const named = history.named.map((state) => history.tableOf(state));
   if (new Room(limits, named).admits(units)) return '';
   return `NotebookOS: the variables take ${sizeText(stateBytes)}, and the undo history holds ${sizeText(limits.bytes)} (undoMb). A cell that changes more than that cannot be undone. "%keep NAME" keeps a state of any size.\n`;
+}
+
+/** A warning if the verification after `%keep` has found a fault or met a `problem`, else ''. */
+export function keptWarning(log: KernelLog, name: string, problem: string): string {
+  if (problem !== '') return `NotebookOS: "${name}" is kept, but ${problem}.\n`;
+  if (!pinsOf(log).some(({ kind }) => kind === 'unverified')) return '';
+  return `NotebookOS: the state "${name}" is not saved whole: ${listText(gapsOf(log), '; ')}.\n`;
 }

@@ -1,5 +1,5 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { HistoryLimits, Unit } from '../../log/entries.ts';
+import type { Delta, HistoryLimits, Unit } from '../../log/entries.ts';
 import type { HistoryCommand } from '../../log/history-command.ts';
 import { Room } from '../../log/history-room.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
@@ -32,7 +32,17 @@ export interface CommandDependencies {
   usesGpus(): boolean;
   /** Resolves once the blob files of these units (groups of variables) are on this host. */
   ensure(units: readonly Unit[]): Promise<void>;
+  /** Loads the result of an undo into the process that is to replace the present one. */
+  loadSuccessor?: ((delta: Delta) => Promise<SuccessorResult>) | undefined;
 }
+
+/**
+ * `loaded`: the successor has the variables, and those that the undo leaves match their originals.
+ * `unproven`: that could not be shown, and the present state must be verified as a whole.
+ */
+export type SuccessorResult =
+  | { readonly is: 'loaded' | 'unproven' }
+  | { readonly is: 'unloadable'; readonly problems: readonly string[] };
 
 const NAME = /^[\p{L}_][\p{L}\p{N}_.=-]{0,63}$/u;
 
@@ -78,7 +88,8 @@ async function keep(parts: CommandDependencies, words: readonly string[]): Promi
   const [name = ''] = words;
   if (words.length !== 1 || !NAME.test(name))
     throw refusal('Expected one name that begins with a letter, as in "%keep baseline".');
-  await parts.saving.flushAndVerify();
+  // The replica verifies the state after this command, and before the next cell.
+  await parts.saving.flush();
   const { log, historyLimits: limits } = parts.table;
   const { named } = log.history;
   const others = named.filter(({ label }) => label.name !== name);
@@ -110,19 +121,31 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
   const planNow = () =>
     planUndo(table.log, targetOf(table.log, words), unsaved.length === 0 && !parts.usesGpus());
   await saving.flush().catch(noteFailure);
-  if (!isForced && unsaved.length === 0 && planNow().replacesProcesses)
-    await saving.flushAndVerify().catch(noteFailure);
+  const first = planNow();
+  const { revision } = table.log;
+  let successor: SuccessorResult = { is: 'unproven' };
+  if (!isForced && unsaved.length === 0 && first.replacesProcesses) {
+    const isPossible = first.obstacles.losses.length + first.obstacles.gaps.length === 0;
+    if (isPossible && parts.loadSuccessor) successor = await parts.loadSuccessor(first.delta);
+    if (successor.is === 'unproven' || table.log.revision !== revision)
+      await saving.flushAndVerify().catch(noteFailure);
+  }
   await parts.ensure(planNow().delta.units);
   const { log } = table;
   const target = targetOf(log, words);
   const planned = planNow();
-  const plan = { ...planned, losses: [...unsaved, ...planned.losses] };
+  // The successor knows the restored variables by the version numbers of the first plan.
+  const { units } = (log.revision === revision ? first : planned).delta;
+  const delta = { ...planned.delta, units };
+  const plan = { ...planned, delta, losses: [...unsaved, ...planned.losses] };
   const named = log.history.named.map((state) => log.history.tableOf(state));
   const isFinal = !new Room(table.historyLimits, [target.units, ...named]).admits(log.units);
   const [losses, gaps] = [[...unsaved, ...plan.obstacles.losses], plan.obstacles.gaps];
   const reasons = [
     losses.length > 0 && `This would be lost: ${listText(losses, '; ')}.`,
     gaps.length > 0 && `The state ${target.when} was not saved whole: ${listText(gaps, '; ')}.`,
+    successor.is === 'unloadable' &&
+      `A new process cannot load the state ${target.when}: ${listText(successor.problems, '; ')}.`,
     isFinal &&
       `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`,
   ].filter((reason) => reason !== false);

@@ -73,7 +73,7 @@ export function undoneText(
       'Open again with their newer content (plain files write on from their old position)',
       writtenFiles(delta.units),
     ),
-    ...(replacesProcesses ? ['A new process loads them, so the next cell waits for imports.'] : []),
+    ...(replacesProcesses ? ['They are in a new process.'] : []),
     'Files, installed packages and network effects are not undone.' +
       (isFinal ? '' : ` To return: %undo ${log.history.head.count}`),
   ].join('\n');

@@ -7,10 +7,10 @@ import type { Saving } from '../../../live/agent/supervisor/tasks.ts';
 import { runCommand } from '../../../live/agent/undo/commands.ts';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
 
-function keep(flushAndVerify: Saving['flushAndVerify']): Promise<CommandResult> {
+function keep(flush: Saving['flush']): Promise<CommandResult> {
   const parts = {
     table: { log: new KernelLog(), historyLimits: { states: 5, bytes: 1_000 } },
-    saving: { flushAndVerify } as Saving,
+    saving: { flush } as Saving,
     whyOff: '',
     usesGpus: () => true,
     ensure: async () => undefined,

@@ -71,7 +71,7 @@ export class StateExchange {
   async shown(state: StateUpdate): Promise<StateUpdate> {
     const update = await withoutMuchInline(state, this.#blobs);
     await this.folders.show(update);
-    return withChecks(update, this.folders.shown);
+    return withChecks(update, this.folders.shown, this.#blobs);
   }
 
   /**

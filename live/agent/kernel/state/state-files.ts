@@ -34,13 +34,17 @@ async function outside(blob: Blob, blobs: string): Promise<Blob> {
 }
 
 /** Marks the blobs whose hash the agent has just verified, so that the process skips hashing. */
-export async function withChecks(state: StateUpdate, shown: string): Promise<StateUpdate> {
+export async function withChecks(
+  state: StateUpdate,
+  shown: string,
+  blobs = shown,
+): Promise<StateUpdate> {
   const units = [];
   for (const unit of state.units) {
     const buffers: (Blob & { checked?: true })[] = [];
     for (const blob of unit.buffers) {
       const isLarge = blob.inline === undefined && blob.bytes >= CHECKED_FROM_BYTES;
-      const isChecked = isLarge && (await wasChecked(join(shown, blob.hash), blob.hash));
+      const isChecked = isLarge && (await wasChecked(join(shown, blob.hash), blob.hash, blobs));
       buffers.push(isChecked ? { ...blob, checked: true } : blob);
     }
     units.push({ ...unit, buffers });

@@ -37,6 +37,7 @@ from .interrupts import defer_interrupts, run_interruptibly
 from .lifetime import end_with_agent, volunteer_for_oom_killer
 from .magics import add_magics, code_without_hints
 from ..packages import search_user_site
+from .preloading import end_preloading, handle_preload
 from .progress import load_progress
 from .publishing import close_outputs_last, keep_all_output, leave_out_huge_output
 from .records import TRACKER, add_record, apply_update, collect_record, cuda_facts, forget_captured
@@ -53,7 +54,7 @@ from .lease import (
 from .told import Told, waiting_note
 from .user_module import add_user_module, say
 from .unloaded import after_update, retry_before_cell, take_unloaded_notes
-from .verification import handle_compare, handle_describe
+from .verification import handle_compare, handle_describe, unloadable_variables
 
 CHANGING_DEBUG_COMMANDS = ('evaluate', 'setVariable', 'setExpression', 'copyToGlobals')
 
@@ -79,10 +80,8 @@ def answering(handle):
 def handle_setup(content):
     if content.get('lifeline'):
         end_with_agent(content['lifeline'])
-    volunteer_for_oom_killer(is_first=bool(content.get('isTemporary')))
     HELPER.key = bytes.fromhex(content['key'])
     HELPER.directory = content['directory']
-    HELPER.blobs = content['blobs']
     SecondGpu.host_gpus = content.get('hostGpus', 0)
     HELPER.quota_bytes = content.get('quotaBytes') or 0
     HELPER.output_bytes = content.get('outputBytes', sys.maxsize)
@@ -94,8 +93,7 @@ def handle_setup(content):
         open(os.path.join(HELPER.directory, 'recording'), 'wb').close()
     for name, value in (content.get('env') or {}).items():
         os.environ[name] = value
-    if content.get('notebook'):
-        HELPER.shell.user_ns['__session__'] = os.environ['JPY_SESSION_NAME'] = content['notebook']
+    handle_assign(content)
     # IPython 9 picks its banner's tip with the user's generator whenever a client connects.
     HELPER.shell.enable_tip = False
     take_secrets(content.get('secrets') or {})
@@ -122,6 +120,15 @@ def handle_setup(content):
         'pages': TRACKER.pages,
         'skipsAnnouncement': can_skip_announcement(HELPER.kernel),
     }
+
+
+def handle_assign(content: dict) -> dict:
+    """The part of the setup that changes when a process that was started ahead gets its kernel."""
+    volunteer_for_oom_killer(is_first=bool(content.get('isTemporary') or content.get('isAhead')))
+    HELPER.blobs = content['blobs']
+    if content.get('notebook'):
+        HELPER.shell.user_ns['__session__'] = os.environ['JPY_SESSION_NAME'] = content['notebook']
+    return {}
 
 
 def enter_directory(content: dict) -> None:
@@ -165,10 +172,14 @@ def handle_collect(content):
 
 
 def handle_apply(update: dict) -> dict:
+    if not end_preloading(update['units']):
+        return {'failed': [], 'outdated': ['the preloaded imports']}
     LoadGuard.is_standby = bool(update.get('isStandby'))
     with lent_for(update):
         result = apply_update(update)
     after_update(update)
+    if update.get('isSuccessor'):
+        result['unloadable'] = unloadable_variables()
     return {**result, 'gpu': cuda_facts()}
 
 
@@ -378,6 +389,8 @@ def install():
     shell, control = kernel.shell_handlers, kernel.control_handlers
     shell['nbos_setup_request'] = answering(handle_setup)
     shell['nbos_apply_request'] = answering(handle_apply)
+    shell['nbos_preload_request'] = answering(handle_preload)
+    shell['nbos_assign_request'] = answering(handle_assign)
     shell['nbos_path_request'] = answering(handle_path)
     shell['nbos_collect_request'] = answering(handle_collect)
     shell['nbos_describe_request'] = answering(handle_describe)

@@ -95,6 +95,16 @@ def describe_failure(unloaded: Any) -> dict:
     return {'error': '' if kind == 'acts' else unloaded.message, 'names': names}
 
 
+def unloadable_variables() -> list[dict]:
+    """The variables that did not load, and that no cell or lease would get loaded either."""
+    failures = [describe_failure(each.unloaded) for each in REGISTRY.unloaded()
+                if not each.is_waiting]
+    found = [(each['error'][:REASON_CHARS].strip().partition('\n')[0],
+              [name for name in each['names'] if not is_output(name) and name != LAST_ERROR])
+             for each in failures if each.get('error')]
+    return [{'names': names, 'message': message} for message, names in found if names]
+
+
 def unloaded_places() -> dict[str, str]:
     """The executor has not loaded a remainder either, so that is no failure of this process."""
     failed = [each.unloaded for each in REGISTRY.unloaded() if not each.is_waiting

@@ -1,0 +1,58 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Unit } from '../../log/entries.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import { IMPORTS, importsMb } from '../supervisor/spare.ts';
+import type { PreloadWish } from './preloader.ts';
+
+type Table = ReadonlyMap<string, Unit>;
+
+/** Ids of the saved state on which imports depend. The helper's `preloading.py` applies it. */
+const SURROUNDINGS = [
+  'start-path',
+  'path',
+  'cwd-identity',
+  'cwd',
+  'environment',
+  'hidden-gpus',
+  'gpu-imports',
+  'import-folders',
+].map((name) => `ambient:${name}`);
+/** Smaller imports, such as NumPy alone, take a moment and are not worth a process. */
+const MIN_IMPORTS_MB = 50;
+/** Native libraries take more memory than their number of modules suggests. */
+const BESIDE_IMPORTS_MB = 256;
+
+/**
+ * The imports to preload for a kernel, or undefined if they are too few. A process with too many
+ * imports is of no use, while one with too few only has to import the rest. So unless `isForFork`,
+ * this chooses the fewest among the current state and the likely targets of an undo.
+ */
+export function wishOf(
+  { units, history }: KernelLog,
+  blobs: string,
+  isForFork: boolean,
+): Omit<PreloadWish, 'meta' | 'make'> | undefined {
+  const mbOf = (table: Table): number => importsMb(table.get(IMPORTS));
+  if (mbOf(units) < MIN_IMPORTS_MB) return undefined;
+  const targets = isForFork ? [] : [history.states.at(-1), history.named.at(-1)];
+  const [chosen = units] = [
+    units,
+    ...targets.flatMap((state) => (state ? [history.tableOf(state)] : [])),
+  ]
+    .filter((table) => mbOf(table) >= MIN_IMPORTS_MB)
+    .sort((a, b) => mbOf(a) - mbOf(b));
+  const wanted = [...SURROUNDINGS, IMPORTS].flatMap((id) => chosen.get(id) ?? []);
+  const later = SURROUNDINGS.flatMap((id) => units.get(id) ?? []);
+  // The process may have been started for a fork or its original, and cannot read these files.
+  const inline = async (unit: Unit): Promise<Unit> => {
+    const { skeleton } = unit;
+    const text = skeleton.inline ?? (await readFile(join(blobs, skeleton.hash), 'base64'));
+    return { ...unit, skeleton: { ...skeleton, inline: text } };
+  };
+  return {
+    signature: [...wanted, ...later].map(({ skeleton }) => skeleton.hash).join(),
+    mb: mbOf(chosen) + BESIDE_IMPORTS_MB,
+    request: async () => ({ units: await Promise.all(wanted.map(inline)), later }),
+  };
+}

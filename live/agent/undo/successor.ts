@@ -1,0 +1,134 @@
+import { inBackground } from '../../async/background.ts';
+import { within } from '../../async/within.ts';
+import { SLOW_BYTES_PER_MS } from '../../limits.ts';
+import { inLoadingOrder } from '../../log/delta.ts';
+import type { Delta, Unit } from '../../log/entries.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import type { ApplyResult, KernelRuntime } from '../kernel/runtime.ts';
+import type { MemoryBudget, MemoryGrant } from '../memory/budget.ts';
+import { secondProcessMb } from '../memory/load-size.ts';
+import type { Logger } from '../raft/options.ts';
+import type { KernelProcess } from '../supervisor/kernel-process.ts';
+import type { SuccessorResult } from './commands.ts';
+
+export interface SuccessorDependencies {
+  readonly kernel: string;
+  readonly table: { readonly log: KernelLog };
+  readonly process: Pick<KernelProcess, 'failed'>;
+  readonly memory: MemoryBudget;
+  readonly limits: { readonly verifyMs: number };
+  readonly log: Logger;
+  /** Creates a runtime that no client sees. With `mayBePreloaded`, its imports may be done. */
+  make(mayBePreloaded: boolean): KernelRuntime;
+  /** Fetches the units' files and checks their hashes. */
+  ensure(units: readonly Unit[]): Promise<void>;
+  /** See `Verifier.verifyStaying`. */
+  verifyStaying(
+    stays: (id: string) => boolean,
+    describe: (ids: readonly string[]) => Promise<string | undefined>,
+  ): Promise<boolean>;
+}
+
+const UNPROVEN: SuccessorResult = { is: 'unproven' };
+
+/**
+ * The process that loads the target of an undo while the present process still lives. It replaces
+ * that process once the undo is committed, so no third process has to verify the variables.
+ */
+export class Successor {
+  readonly #deps: SuccessorDependencies;
+  #runtime: KernelRuntime | undefined;
+  #grant: MemoryGrant | undefined;
+  #ended: Promise<unknown> = Promise.resolve();
+
+  constructor(deps: SuccessorDependencies) {
+    this.#deps = deps;
+  }
+
+  /** Loads the variables as they will be after `delta`. Never rejects. */
+  async load(delta: Delta): Promise<SuccessorResult> {
+    const { kernel, table, memory, limits, log } = this.#deps;
+    this.discard();
+    const replaced = new Set([...delta.dropped, ...delta.units.map(({ id }) => id)]);
+    const staying = [...table.log.units.values()].filter(({ id }) => !replaced.has(id));
+    const units = inLoadingOrder([...staying, ...delta.units]);
+    this.#grant = memory.grant(table.log.meta!.userId, secondProcessMb(units), true);
+    if (this.#grant === undefined) return UNPROVEN;
+    const limitMs = limits.verifyMs + delta.stateBytes / SLOW_BYTES_PER_MS;
+    const loaded = this.#load(units, (id) => !replaced.has(id)).catch((err: unknown) => {
+      log.warn({ kernel, err }, 'the target of an undo was not loaded ahead');
+      return UNPROVEN;
+    });
+    const result = await within(loaded, limitMs, () => UNPROVEN);
+    if (result.is !== 'loaded') this.discard();
+    return result;
+  }
+
+  async #load(units: readonly Unit[], stays: (id: string) => boolean): Promise<SuccessorResult> {
+    const { table, process, make, ensure, verifyStaying } = this.#deps;
+    const grant = this.#grant;
+    const loadIn = async (mayBePreloaded: boolean): Promise<[KernelRuntime, ApplyResult]> => {
+      if (grant !== this.#grant) throw new Error('the undo has ended');
+      this.#stop();
+      const runtime = make(mayBePreloaded);
+      this.#runtime = runtime;
+      await runtime.start();
+      const update = { reset: false, units, dropped: [], count: table.log.count };
+      return [runtime, await runtime.apply({ ...update, isStandby: true, isSuccessor: true })];
+    };
+    await ensure(units);
+    let [runtime, result] = await loadIn(true);
+    if (result.outdated) [runtime, result] = await loadIn(false);
+    if (result.outdated || result.unloadable === undefined) return UNPROVEN;
+    const lacking = new Set([...process.failed].flatMap(({ names }) => names));
+    const problems = result.unloadable
+      .filter(({ names }) => !names.every((name) => lacking.has(name)))
+      .map(({ names, message }) => `${names.join(', ')}: ${message}`);
+    if (problems.length > 0) return { is: 'unloadable', problems };
+    const waiting = units.filter(({ id }) => result.waiting?.includes(id));
+    const describe = (ids: readonly string[]) =>
+      runtime.describe!(
+        ids,
+        waiting.filter(({ id, kind }) => kind === 'definition' || ids.includes(id)),
+      );
+    return (await verifyStaying(stays, describe)) ? { is: 'loaded' } : UNPROVEN;
+  }
+
+  get isLoaded(): boolean {
+    return this.#runtime?.loaded !== undefined;
+  }
+
+  /** Gives the loaded process away. */
+  take(): KernelRuntime | undefined {
+    const runtime = this.#runtime;
+    this.#runtime = undefined;
+    this.discard();
+    return runtime;
+  }
+
+  /** Ends the process if its undo is over, or if users need its memory. */
+  tick(isUndoing: boolean): void {
+    if (this.#grant !== undefined && !(isUndoing && this.#grant.renew(true))) this.discard();
+  }
+
+  discard(): void {
+    this.#stop();
+    this.#grant?.release();
+    this.#grant = undefined;
+  }
+
+  /** Resolves once no process of this class is left. */
+  async close(): Promise<void> {
+    this.discard();
+    await this.#ended;
+  }
+
+  #stop(): void {
+    const { kernel, log } = this.#deps;
+    const stopped = this.#runtime?.stop(true);
+    this.#runtime = undefined;
+    if (stopped === undefined) return;
+    inBackground(log, "an undo's process did not end", stopped, { kernel });
+    this.#ended = Promise.allSettled([this.#ended, stopped]).then(() => undefined);
+  }
+}
