@@ -1,5 +1,7 @@
-// What a new site gets, by release. A site keeps the defaults of the release that created it until
-// its operator adopts newer ones, so the rows of a published release never change.
+// How sites of earlier releases differ from a new one. A site keeps the defaults of the release
+// that created it until its operator adopts newer ones, so a published release's rows never change.
+
+import { type GivenLimits, LIVE_OPTIONS } from './options.ts';
 
 /** Defaults that are not options. */
 interface Behaviour {
@@ -17,20 +19,24 @@ interface Behaviour {
 }
 
 export interface SiteDefaults extends Behaviour {
-  /** values that replace the built-in defaults of the options in `LIVE_OPTIONS` */
-  readonly limits: Readonly<Record<string, number>>;
+  /** the values that the release had for the options whose default has changed since */
+  readonly overrides: GivenLimits;
+  /**
+   * the defaults that had changed by that release. A site stores them, and sends them to its hosts,
+   * because an older version that reads them has other built-in ones.
+   */
+  readonly limits: GivenLimits;
 }
 
-/** A new default, and what it does in an operator's words. */
+/** A value, and what the release's change does, in an operator's words. */
 type Row<Value> = readonly [value: Value, effect: string];
 
 interface Changes {
+  /** the new behaviour */
   readonly behaviour?: { readonly [Name in keyof Behaviour]?: Row<Behaviour[Name]> };
-  readonly limits?: Readonly<Record<string, Row<number>>>;
+  /** the earlier default of each option; today's stands with the option */
+  readonly replaced?: Readonly<Record<string, Row<number>>>;
 }
-
-/** From this value of `gpuSyncMb`, only the time that saving takes puts GPU state off. */
-export const NO_GPU_SYNC_LIMIT_MB = 1_000_000;
 
 /** The behaviour of 0.3.0 and all earlier releases. */
 const FIRST: Behaviour = {
@@ -51,19 +57,19 @@ const CHANGES = {
       takeGpus: ['auto', 'only cells that may use a GPU take one'],
       refusesOpenNetworks: [true, 'a Docker network that is open between users is refused'],
     },
-    limits: {
-      hibernateGraphAfterMin: [0.001, 'autograd graphs do not delay hibernation'],
+    replaced: {
+      hibernateGraphAfterMin: [120, 'autograd graphs do not delay hibernation'],
     },
   },
   '0.5.0': {
     behaviour: {
       sharesGpus: [true, 'cells share a GPU while their memory fits'],
     },
-    limits: {
-      keepAwakeDays: [3, 'kernels on fixed hosts hibernate for memory, not after an idle hour'],
-      saveWithCellMs: [500, 'large state is saved in pauses, so a crash can lose the last cells'],
-      keptTerminals: [0, "a terminal's output is deleted when it closes"],
-      gpuQuotaCountsKernels: [0, 'the GPU quota limits running cells, not open notebooks'],
+    replaced: {
+      keepAwakeDays: [0, 'kernels on fixed hosts hibernate for memory, not after an idle hour'],
+      saveWithCellMs: [0, 'large state is saved in pauses, so a crash can lose the last cells'],
+      keptTerminals: [200, "a terminal's output is deleted when it closes"],
+      gpuQuotaCountsKernels: [1, 'the GPU quota limits running cells, not open notebooks'],
     },
   },
   '0.6.0': {
@@ -72,25 +78,22 @@ const CHANGES = {
       sharesWhileRenting: [true, 'a site that rents machines shares its GPUs too'],
       sendsOptionsToHosts: [true, "hosts that join use the gateway's options and defaults"],
     },
-    limits: {
-      askForRoom: [1, 'a failed GPU allocation is tried again after idle notebooks have given way'],
-      verifyIdleMs: [
-        1_800_000,
-        'an idle kernel is verified after half an hour, not after a minute',
-      ],
-      lagReplicas: [5, 'large state is replicated late, so a lost host can lose the last cells'],
-      gpuSyncMb: [NO_GPU_SYNC_LIMIT_MB, 'GPU state is saved by the same rule as other state'],
-      slowSaveMs: [5_000, 'after short cells, a slow save waits for an idle minute'],
-      usesAllGpus: [1, 'a host that joins lends all its GPUs, without gpusPerHost'],
-      rentsForStandbys: [0, 'no machine is rented only for standbys, and minHosts defaults to 1'],
-      jobsShareGpus: [1, 'terminals, and jobs without --gpus, share a GPU like cells'],
+    replaced: {
+      askForRoom: [0, 'a failed GPU allocation is tried again after idle notebooks have given way'],
+      verifyIdleMs: [60_000, 'an idle kernel is verified after half an hour, not after a minute'],
+      lagReplicas: [1, 'large state is replicated late, so a lost host can lose the last cells'],
+      gpuSyncMb: [64, 'GPU state is saved by the same rule as other state'],
+      slowSaveMs: [0, 'after short cells, a slow save waits for an idle minute'],
+      usesAllGpus: [0, 'a host that joins lends all its GPUs, without gpusPerHost'],
+      rentsForStandbys: [1, 'no machine is rented only for standbys, and minHosts defaults to 1'],
+      jobsShareGpus: [0, 'terminals, and jobs without --gpus, share a GPU like cells'],
     },
   },
   '0.7.0': {
-    limits: {
-      outageWaitMs: [600_000, 'a running cell waits ten minutes for a silent host'],
+    replaced: {
+      outageWaitMs: [0, 'a running cell waits ten minutes for a silent host'],
       patienceShare: [
-        0,
+        0.05,
         'a host that is cut off pauses every cell at once, so an interrupt frees it',
       ],
     },
@@ -102,10 +105,6 @@ export type DefaultsRelease = keyof typeof CHANGES;
 export const DEFAULTS_RELEASES = Object.keys(CHANGES) as DefaultsRelease[];
 export const NEWEST_RELEASE = DEFAULTS_RELEASES.at(-1)!;
 
-function changesUpTo(release: DefaultsRelease): Changes[] {
-  return Object.values(CHANGES).slice(0, DEFAULTS_RELEASES.indexOf(release) + 1);
-}
-
 function valuesOf<Value>(
   tables: (Record<string, Row<Value>> | undefined)[],
 ): Record<string, Value> {
@@ -115,22 +114,34 @@ function valuesOf<Value>(
 
 /** What a site gets that was created by this release, or has adopted its defaults. */
 export function siteDefaults(release: DefaultsRelease): SiteDefaults {
-  const changes = changesUpTo(release);
+  const all = Object.values<Changes>(CHANGES);
+  const count = DEFAULTS_RELEASES.indexOf(release) + 1;
+  const adopted = all.slice(0, count);
+  // If several later releases have changed an option, the first of them names this release's value.
+  const later = all.slice(count).reverse();
+  const overrides = valuesOf(later.map(({ replaced }) => replaced));
+  const changed = adopted.flatMap(({ replaced = {} }) => Object.keys(replaced));
   return {
     ...FIRST,
-    ...valuesOf<unknown>(changes.map(({ behaviour }) => behaviour)),
-    limits: valuesOf(changes.map(({ limits }) => limits)),
+    ...valuesOf<unknown>(adopted.map(({ behaviour }) => behaviour)),
+    overrides,
+    limits: Object.fromEntries(
+      changed.map((name) => [name, overrides[name] ?? LIVE_OPTIONS[name]!.default]),
+    ),
   };
 }
 
 export const NEWEST_DEFAULTS = siteDefaults(NEWEST_RELEASE);
 
-/** Every row of the table, oldest first. */
-export const DEFAULT_ROWS = Object.entries<Changes>(CHANGES).flatMap(([release, changes]) =>
-  Object.entries({ ...changes.behaviour, ...changes.limits }).map(([name, [value, effect]]) => ({
+/** Every row of the table, oldest first, with the value that its release introduced. */
+export const DEFAULT_ROWS = DEFAULTS_RELEASES.flatMap((release) => {
+  const { behaviour, replaced }: Changes = CHANGES[release];
+  const { limits } = siteDefaults(release);
+  return Object.entries({ ...behaviour, ...replaced }).map(([name, [value, effect]]) => ({
     release,
     name,
-    value,
+    value: limits[name] ?? value,
+    before: name in limits ? value : undefined,
     effect,
-  })),
-);
+  }));
+});

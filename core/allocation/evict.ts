@@ -1,3 +1,4 @@
+import { byEndOrder } from '../gpus/end-order.ts';
 import type { GpuProcess } from '../state/gpu.ts';
 
 /**
@@ -10,17 +11,6 @@ export type WayOut = 'park' | 'restart';
 
 /** The cost of freeing a GPU, cheapest first. */
 export const EFFORT = { none: 0, park: 1, restart: 2, impossible: 3 } as const;
-
-type Endable = Pick<GpuProcess, 'keepLevel' | 'turn'>;
-
-/** The order in which processes are ended: the smallest loss first, and then the longest idle. */
-export function byEndOrder(a: Endable, b: Endable): number {
-  return byLoss(a, b) || a.turn - b.turn;
-}
-
-export function byLoss(a: Endable, b: Endable): number {
-  return (a.keepLevel ?? 0) - (b.keepLevel ?? 0);
-}
 
 /**
  * Chooses the parked processes (those whose GPU state is in host memory) that must end so that the

@@ -9,7 +9,8 @@ import {
   isShareable,
   type MemoryClaim,
 } from '../state/gpu.ts';
-import { byLoss, displacedBy, wayOut } from './evict.ts';
+import { displacedBy, wayOut } from './evict.ts';
+import { byLoss } from '../gpus/end-order.ts';
 
 /**
  * Plans the handover of GPUs to a cell. The scheduler calls `planHandover` with its own records and

@@ -169,8 +169,8 @@ export interface PolicyParts {
    */
   readonly order?: (a: ExecutionView, b: ExecutionView, state: PolicyState) => number;
   /**
-   * Whether users take turns in every `queueOrder`: long cells are suspended for others, and a failed
-   * allocation waits for memory. Without it, they do so only with `queueOrder=fair`.
+   * Whether users take turns in every `queueOrder`: long cells are suspended for others, and a
+   * failed allocation waits for memory. Without it, they do so only with `queueOrder=fair`.
    */
   readonly takesTurns?: boolean;
   /** Period of `onTimer`, ms. */

@@ -80,9 +80,9 @@ export const GPU_LIMITS = {
 /** An option of each kernel that the host's GPU bookkeeping follows too. */
 export const ASK_FOR_ROOM = {
   askForRoom: [
-    0,
-    '1: a failed cudaMalloc waits until neighbours have given way, and is tried again; the simulator has 1',
-    { max: 1 },
+    1,
+    '1: a failed cudaMalloc waits until neighbours have given way, and is tried again',
+    { min: 0, max: 1 },
   ],
 } as const;
 

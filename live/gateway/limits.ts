@@ -15,7 +15,7 @@ const MIB = 1024 * 1024;
 const SLEEP = {
   hibernateAfterMin: [60, 'idle time until a kernel hibernates; 0: never', OR_ZERO],
   keepAwakeDays: [
-    0,
+    3,
     'on fixed hosts, replaces hibernateAfterMin: a kernel hibernates when its host is short of memory, or after this idle time; 0: off',
     { type: 'number', min: 0 },
   ],
@@ -24,7 +24,7 @@ const SLEEP = {
     'idle time until a kernel hibernates even if it loses values; 0: never',
   ],
   hibernateGraphAfterMin: [
-    120,
+    0.001,
     'idle time after which a kernel that only autograd graphs pin hibernates without them, at least hibernateAfterMin; 0: never',
     OR_ZERO,
   ],
@@ -50,13 +50,13 @@ const GATEWAY = {
   suspectMs: [1_500, 'silence after which a host gets no new work'],
   patienceLeastMs: [GRACE_PERIOD.leastMs, 'shortest grace period for a silent host'],
   patienceShare: [
-    GRACE_PERIOD.share,
+    0,
     "grace period as a share of the running cell's age",
     { type: 'number', min: 0, max: 1 },
   ],
   patienceMostMs: [GRACE_PERIOD.mostMs, 'longest grace period for a silent host'],
   outageWaitMs: [
-    0,
+    600_000,
     'how long a running cell waits for a silent host, unless it is interrupted',
     OR_ZERO,
   ],
@@ -101,13 +101,13 @@ const GATEWAY = {
     { type: 'number' },
   ],
   jobsShareGpus: [
-    0,
-    '1: where cells share GPUs, so do terminals and jobs without --gpus N; new sites have 1',
+    1,
+    '1: where cells share GPUs, so do terminals and jobs without --gpus N',
     { min: 0, max: 1 },
   ],
   gpuQuotaCountsKernels: [
-    1,
-    '1: gpusPerUser also limits the GPUs that open kernels were started with; new sites have 0',
+    0,
+    '1: gpusPerUser also limits the GPUs that open kernels were started with',
     { min: 0, max: 1 },
   ],
   gpuHoursPerWeek: [0, 'most GPU-hours per user in seven days; 0: unlimited', { type: 'number' }],
@@ -126,13 +126,13 @@ const GATEWAY = {
   followMs: [4_000, 'how long a voter promises to follow one of two gateways'],
   drainMs: [10_000, 'how long a stopping gateway waits for running cells', OR_ZERO],
   usesAllGpus: [
-    0,
-    "1: the site's own hosts lend all their GPUs, unless gpusPerHost limits a site that rents none; new sites have 1",
+    1,
+    "1: the site's own hosts lend all their GPUs, unless gpusPerHost limits a site that rents none",
     { min: 0, max: 1 },
   ],
   rentsForStandbys: [
-    1,
-    '1: --provision-command also starts hosts that only standby replicas need; new sites have 0',
+    0,
+    '1: --provision-command also starts hosts that only standby replicas need',
     { min: 0, max: 1 },
   ],
   provisionMs: [300_000, 'how long a requested host may take to join'],
@@ -175,7 +175,7 @@ const JOBS = {
   ],
   jobDays: [30, 'retention time of a finished job and its log'],
   keptTerminals: [
-    200,
+    0,
     "a user's closed terminals whose output is kept like a job's, also for administrators; 0: none",
     OR_ZERO,
   ],

@@ -29,10 +29,11 @@ export function sitePage(): string {
     '## Defaults by release',
     'A site has the defaults up to [the release that it follows](../upgrading.md#newer-defaults).',
     table(
-      ['Release', 'Default', 'Effect'],
-      DEFAULT_ROWS.map(({ release, name, value, effect }) => [
+      ['Release', 'Default', 'Before', 'Effect'],
+      DEFAULT_ROWS.map(({ release, name, value, before, effect }) => [
         release,
         typeof value === 'boolean' ? '' : code(`${name}=${value}`),
+        before === undefined ? '' : code(String(before)),
         effect,
       ]),
     ),

@@ -86,6 +86,14 @@ export function defaultsOfSite(cluster: ClusterFile): ReturnType<typeof siteDefa
   return siteDefaults(knownRelease(releaseOf(cluster)));
 }
 
+/** The limits in which a site may differ from the built-in defaults: by its release, or by choice. */
+export function limitsInForce(cluster: ClusterFile): GivenLimits {
+  const { limits } = cluster;
+  // A default for keepAwakeDays would override the operator's timer.
+  const timer = 'hibernateAfterMin' in limits && { keepAwakeDays: 0 };
+  return { ...defaultsOfSite(cluster).overrides, ...timer, ...limits };
+}
+
 /** Versions before 0.6.0 stored no choices, so each value that is no default counts as one. */
 function chosenIn(cluster: ClusterFile): string[] {
   const { limits, policy, isPolicyAuto, takeGpus } = cluster;
@@ -147,13 +155,13 @@ export function newerDefaults(cluster: ClusterFile): NewerDefaults | undefined {
 
 /** The values in force that a default can change, without those that this site cannot notice. */
 function comparedValues(cluster: ClusterFile): Record<string, unknown> {
-  const { policy, takeGpus, limits, docker, joins } = cluster;
+  const { policy, takeGpus, docker, joins } = cluster;
   const { refusesOpenNetworks, sendsOptionsToHosts } = defaultsOfSite(cluster);
   return {
     policy,
     takeGpus,
     ...((docker ?? joins) && { refusesOpenNetworks }),
     ...(joins && { sendsOptionsToHosts }),
-    ...limits,
+    ...limitsInForce(cluster),
   };
 }

@@ -51,7 +51,7 @@ import { rentalInvitation } from '../options/elastic-options.ts';
 import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
 import { labPlaces } from '../options/lab-places.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
-import { defaultsOfSite } from '../options/release-defaults.ts';
+import { defaultsOfSite, limitsInForce } from '../options/release-defaults.ts';
 import { signInSettings } from '../options/sign-in.ts';
 import {
   describedCluster,
@@ -207,7 +207,7 @@ export async function runGateway(
       policyName: described.policy,
       hasStore: described.store !== NO_STORE,
       config,
-      limits: described.limits,
+      limits: limitsInForce(described),
       httpLimits: described.limits,
       workspace: workspaceOf(described, data, reached),
       labPlaces: labPlaces({ ...described, python }),

@@ -9,7 +9,7 @@ import { DEPRECATED_OPTIONS, type GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
-import { defaultsOfSite, newerDefaults } from '../options/release-defaults.ts';
+import { defaultsOfSite, limitsInForce, newerDefaults } from '../options/release-defaults.ts';
 import { SIMULATOR_OPTIONS } from '../options/simulator-options.ts';
 import {
   AGENT,
@@ -173,7 +173,7 @@ function withoutCredentials(value: unknown): unknown {
 function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
   const { start, cluster, config, site, reloaded } = inForce;
   const stored: Record<string, unknown> = { ...cluster.limits, ...cluster.config };
-  const used: Record<string, unknown> = { ...cluster.limits, ...config };
+  const used: Record<string, unknown> = { ...limitsInForce(cluster), ...config };
   const flags = parseSettings(start.given.set ?? [], ALL_OPTIONS);
   const inFile: Record<string, unknown> = site?.options ?? {};
   return Object.entries(ALL_OPTIONS).flatMap(([name, option]): EffectiveSetting[] => {

@@ -1,4 +1,8 @@
-import { type GivenLimits, isReadForEachReplica } from '../../../live/options.ts';
+import { type GivenLimits, isReadForEachReplica, limitsOfHosts } from '../../../live/options.ts';
+import { siteDefaults } from '../../../live/site-defaults.ts';
+
+/** A gateway sends each default that its site has adopted. For the others, the site has the first. */
+const UNLESS_SENT = limitsOfHosts(siteDefaults('0.3.0').overrides);
 
 /** The limits of a host that has joined: its own flags and site file, over the gateway's. */
 export class HostLimits {
@@ -10,7 +14,7 @@ export class HostLimits {
   /** `stored` is what the gateway sent before this start. */
   constructor(own: GivenLimits, stored: GivenLimits = {}) {
     this.#own = own;
-    this.atStart = { ...stored, ...own };
+    this.atStart = { ...UNLESS_SENT, ...stored, ...own };
     this.#current = this.atStart;
   }
 
@@ -22,7 +26,7 @@ export class HostLimits {
   /** Takes the gateway's limits. Returns the names of changed ones that need a restart. */
   update(ofGateway: GivenLimits = {}): string[] {
     const before = this.#current;
-    const now = { ...ofGateway, ...this.#own };
+    const now = { ...UNLESS_SENT, ...ofGateway, ...this.#own };
     this.#current = now;
     return Object.keys({ ...before, ...now })
       .filter((name) => now[name] !== before[name] && now[name] !== this.atStart[name])

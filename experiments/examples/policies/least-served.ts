@@ -1,4 +1,4 @@
-// The policy `shared` with another order: of the waiting cells, the one that has run least goes next.
+// The policy `shared` with another order: the waiting cell that has run least goes next.
 import { POLICIES } from 'notebookos/policies';
 import type { Policy } from 'notebookos/policy';
 

@@ -3,13 +3,13 @@ import { isUnnamed } from '../../log/delta.ts';
 import type { CellTimings } from '../../log/entries.ts';
 import { shortagePins } from '../../log/losses.ts';
 import { heldBy, lagOf, pinFields, pinReason } from '../../log/pins.ts';
-import { NO_GPU_SYNC_LIMIT_MB } from '../../site-defaults.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { GpuParameters } from '../supervisor/runner.ts';
 import type { Changes, CollectOptions } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
+import { NO_GPU_SYNC_LIMIT_MB } from './options.ts';
 import type { KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
 

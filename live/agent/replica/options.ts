@@ -5,6 +5,9 @@ import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts'
 import { SUPERVISOR, SUPERVISOR_LIMITS } from '../supervisor/options.ts';
 import type { SupervisorDependencies } from '../supervisor/runner.ts';
 
+/** From this value of `gpuSyncMb`, only the time that saving takes puts GPU state off. */
+export const NO_GPU_SYNC_LIMIT_MB = 1_000_000;
+
 const KERNEL = {
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
   collectEveryMs: [2_000, 'interval of recording changes while threads or timers run'],
@@ -14,7 +17,7 @@ const KERNEL = {
     OR_ZERO,
   ],
   verifyIdleMs: [
-    60_000,
+    1_800_000,
     'idle time after which a temporary process verifies a kernel that has no loaded standby',
   ],
   entryBytes: [
@@ -38,20 +41,22 @@ const KERNEL = {
   ],
   undoMb: [2_048, "most disk space for a kernel's earlier states, on each of its hosts", OR_ZERO],
   saveWithCellMs: [
-    0,
+    500,
     'most that saving adds to a short cell; more is saved in a pause; 0: no limit',
+    OR_ZERO,
   ],
-  lagReplicas: [1, 'most replicas of a kernel to which saveWithCellMs applies'],
+  lagReplicas: [5, 'most replicas of a kernel to which saveWithCellMs applies'],
   slowSaveMs: [
-    0,
+    5_000,
     'a save in a pause that takes longer is repeated only within saveShare, or after saveIdleMs; 0: in every pause',
+    OR_ZERO,
   ],
   maxLagMs: [
     300_000,
     'time without a long enough pause after which such a kernel is saved although a cell waits',
   ],
   gpuSyncMb: [
-    64,
+    NO_GPU_SYNC_LIMIT_MB,
     'most GPU state that is saved before its cell replies; more is saved after the lease',
     OR_ZERO,
   ],

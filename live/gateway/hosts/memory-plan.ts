@@ -1,4 +1,4 @@
-import { byEndOrder } from '../../../core/allocation/evict.ts';
+import { byEndOrder } from '../../../core/gpus/end-order.ts';
 import { reserveMb as reserveOf, spareMb } from '../../wire/memory-reserve.ts';
 
 /** Chooses the processes that end when memory is short. All sizes are in MB. */

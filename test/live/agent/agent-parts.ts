@@ -16,7 +16,6 @@ import type { AgentLimits } from '../../../live/agent/limits.ts';
 import type { Replica } from '../../../live/agent/ports.ts';
 import { AllowList, allow, keyPair } from '../../../live/keys/keys.ts';
 import type { KernelMeta, LogEntry } from '../../../live/log/entries.ts';
-import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
 import type {
   AgentFault,
@@ -279,7 +278,7 @@ export class PaperSystem {
         return replica;
       },
       log: pino({ level: 'info' }, { write: (line: string) => void this.said.push(line) }),
-      limits: { ...NEWEST_DEFAULTS.limits, hostBeatMs: 50, hostGoneMs: 600, ...limits },
+      limits: { hostBeatMs: 50, hostGoneMs: 600, ...limits },
       ...parts,
     });
     this.#agents.add(agent);

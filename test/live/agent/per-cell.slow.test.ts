@@ -9,7 +9,6 @@ import type { Agent } from '../../../live/agent/agent-options.ts';
 import { KernelFactory } from '../../../live/agent/kernel/processes.ts';
 import { replicaOpener } from '../../../live/agent/replica/open.ts';
 import type { KernelMeta } from '../../../live/log/entries.ts';
-import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { FileStore } from '../../../live/stores/file-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
@@ -47,7 +46,7 @@ async function start(host: string): Promise<Agent> {
     {},
     {
       runtimes: new KernelFactory(quietHost('')),
-      openReplica: replicaOpener(NEWEST_DEFAULTS.limits),
+      openReplica: replicaOpener({}),
       store: new KernelStore(new CheckedStore(new FileStore(shelf()), { tries: 1 }), seal),
     },
   );

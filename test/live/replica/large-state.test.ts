@@ -9,7 +9,7 @@ import { startOf, type World } from './world.ts';
 
 const COPY_MS = 4_000;
 
-async function withSlowNetwork({ limits } = NEWEST_DEFAULTS): Promise<World> {
+async function withSlowNetwork({ overrides: limits } = NEWEST_DEFAULTS): Promise<World> {
   const world = await started({ limits: { lagReplicas: REPLICA_LIMITS.lagReplicas, ...limits } });
   world.host('h1').copyMs = COPY_MS;
   return world;

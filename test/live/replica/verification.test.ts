@@ -1,7 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
-import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 import type { StateReport } from '../../../live/wire/messages.ts';
 import { notices, runCell } from './driver.ts';
 import { type FakePython, unitOf } from './fake-python.ts';
@@ -181,7 +180,7 @@ test('a cell does not wait for a verification, which ends its temporary process'
 });
 
 test('on a new site, a pause of some minutes starts no second process', async () => {
-  await start({ hosts: 1, limits: NEWEST_DEFAULTS.limits });
+  await start({ hosts: 1 });
   await runCell(world, 0, 'x=1', 1);
   await world.run(300_000);
   assert.equal([told().verification, states('h1')], ['pending', ['ready']]);

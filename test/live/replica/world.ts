@@ -12,7 +12,6 @@ import type { Saver } from '../../../live/agent/saving/saver.ts';
 import { brokenInvariant } from '../../../live/agent/supervisor/invariants.ts';
 import type { KernelMeta, StartEntry, SubmitEntry } from '../../../live/log/entries.ts';
 import { parseEntry } from '../../../live/log/entry-codec.ts';
-import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 import type { AgentNotice, MemberAddress } from '../../../live/wire/messages.ts';
 import type { MemberHistory } from '../log/history-check.ts';
 import { FakeBlobs, FakeOutputs, FakePeers, FakeStore } from './fake-parts.ts';
@@ -59,7 +58,7 @@ export class World {
 
   constructor(options: WorldOptions) {
     this.options = { hosts: 3, delayMs: 1, writeMs: 1, loss: 0, startMs: 100, ...options };
-    this.limits = { ...REPLICA_LIMITS, ...NEWEST_DEFAULTS.limits, ...options.limits };
+    this.limits = { ...REPLICA_LIMITS, ...options.limits };
     this.#state = (options.seed * 2654435761) >>> 0 || 1;
     for (let at = 1; at <= this.options.hosts; at++) this.hosts.push(new Host(this, `h${at}`, at));
   }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { knownCluster, writeCluster } from '../../../cli/live/options/cluster-file.ts';
-import { newerDefaults } from '../../../cli/live/options/release-defaults.ts';
+import { limitsInForce, newerDefaults } from '../../../cli/live/options/release-defaults.ts';
 import { describedCluster } from '../../../cli/live/options/system-options.ts';
 import type { Settings } from '../../../cli/live/settings/settings.ts';
 import { HostLimits } from '../../../cli/live/site/host-limits.ts';
@@ -119,6 +119,7 @@ test("adopting keeps the operator's choices, also those that equal an old defaul
   assert.equal([adopted.policy, adopted.takeGpus], ['lcp', 'always']);
   const { keepAwakeDays: _, ...others } = NEWEST_DEFAULTS.limits;
   assert.equal(adopted.limits, { ...others, ...limits, saveWithCellMs: 0 });
+  assert.is(limitsInForce(adopted)['keepAwakeDays'], 0);
 });
 
 test('an unknown release or way of taking GPUs is refused with the choices', async () => {
@@ -151,7 +152,32 @@ test("a host's own options win, and it names those of the gateway that need a re
   const sent = { undoMb: 2, logMb: 2, undoStates: 3, parking: 0, tickMs: 9 };
   assert.equal(limits.update(sent), ['gpuChecks', 'tickMs']);
   assert.equal(limits.update(sent), []);
-  assert.equal(limits.current, { ...sent, undoMb: 1, logMb: 1 });
+  const { overrides } = siteDefaults('0.3.0');
+  assert.equal(limits.current, { ...limitsOfHosts(overrides), ...sent, undoMb: 1, logMb: 1 });
+});
+
+test("each option has one default, a new site's, and an older site overrides it", async () => {
+  assert.equal(NEWEST_DEFAULTS.overrides, {});
+  for (const [name, value] of Object.entries(limitsInForce(await start(newData()))))
+    assert.is(value, LIVE_OPTIONS[name]!.default, name);
+  assert.equal(limitsInForce(await start(newData(), { defaults: '0.3.0' })), {
+    askForRoom: 0,
+    gpuQuotaCountsKernels: 1,
+    gpuSyncMb: 64,
+    hibernateGraphAfterMin: 120,
+    jobsShareGpus: 0,
+    keepAwakeDays: 0,
+    keptTerminals: 200,
+    lagReplicas: 1,
+    outageWaitMs: 0,
+    patienceShare: 0.05,
+    rentsForStandbys: 1,
+    saveWithCellMs: 0,
+    slowSaveMs: 0,
+    usesAllGpus: 0,
+    verifyIdleMs: 60_000,
+  });
+  assert.equal(siteDefaults('0.6.0').overrides, { outageWaitMs: 0, patienceShare: 0.05 });
 });
 
 test('a new site takes any number of hosts, but rents one at first and 16 at most', async () => {
