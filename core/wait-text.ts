@@ -19,11 +19,11 @@ const CAUSES: Readonly<Record<Cause, string>> = {
   unshareable: 'The GPU cannot be shared.',
   'waiting-cell': 'A cell that waits for more memory holds the rest, and goes first.',
   stuck:
-    'An idle notebook keeps GPU memory, because its kernel can be neither parked nor restarted without loss.',
+    'Another notebook keeps GPU memory, because its kernel can be neither parked nor restarted without loss.',
   busy: 'A notebook on its GPU runs a cell without a GPU, and cannot give way yet.',
-  'just-used': 'A notebook on its GPU was in use a moment ago, and gives way shortly.',
+  'just-used': 'A notebook on its GPU was in use recently, and gives way if it stays idle.',
   crowded:
-    "Notebooks in use fill the host's GPUs and its memory for parking, so further ones enter one at a time.",
+    "Notebooks in use fill the host, and no more can be parked, so further ones enter one at a time.",
   'sweep-unmeasured': 'It starts once the GPU memory of your previous job has been measured.',
   'sweep-full': `At most ${MAX_JOBS_PER_GPU} of your jobs share one GPU.`,
   'before-move': 'Its notebook moves to another GPU once its variables are saved.',

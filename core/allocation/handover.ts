@@ -1,4 +1,5 @@
 import { contextMbOf, occupiedMb, occupies, roomMb, UNUSABLE_MB } from '../gpus/booking.ts';
+import { byLoss } from '../gpus/end-order.ts';
 import { shared } from '../policies/shared.ts';
 import {
   type Demand,
@@ -10,7 +11,6 @@ import {
   type MemoryClaim,
 } from '../state/gpu.ts';
 import { displacedBy, wayOut } from './evict.ts';
-import { byLoss } from '../gpus/end-order.ts';
 
 /**
  * Plans the handover of GPUs to a cell. The scheduler calls `planHandover` with its own records and
