@@ -23,7 +23,7 @@ const CAUSES: Readonly<Record<Cause, string>> = {
   busy: 'A notebook on its GPU runs a cell without a GPU, and cannot give way yet.',
   'just-used': 'A notebook on its GPU was in use recently, and gives way if it stays idle.',
   crowded:
-    "Notebooks in use fill the host, and no more can be parked, so further ones enter one at a time.",
+    'Notebooks in use fill the host, and no more can be parked, so further ones enter one at a time.',
   'sweep-unmeasured': 'It starts once the GPU memory of your previous job has been measured.',
   'sweep-full': `At most ${MAX_JOBS_PER_GPU} of your jobs share one GPU.`,
   'before-move': 'Its notebook moves to another GPU once its variables are saved.',
