@@ -2,7 +2,7 @@ import { isDueElseWake } from '../sharing/review.ts';
 import type { Execution } from '../state/execution.ts';
 import { ANY_GPU } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
-import type { Wait } from '../state/plan.ts';
+import type { Cause, Wait } from '../state/plan.ts';
 import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 
@@ -10,6 +10,8 @@ import type { State } from '../state/state.ts';
 
 /** A waiting cell is planned again within this time of any change on its host. */
 const RETRY_MS = 30_000;
+/** With up to this many waiting cells, planning again costs little. */
+const SHORT_QUEUE = 3;
 
 /** Records the planner's latest answer, and sets the timer of a wait that ends by itself. */
 export function noteWait(state: State, cell: Execution, wait: Wait | undefined): void {
@@ -24,9 +26,15 @@ export function noteWait(state: State, cell: Execution, wait: Wait | undefined):
  */
 export function stillWaits(state: State, { wait }: Execution, host: Host, freed: number): boolean {
   if (wait?.reason !== 'memory' || freed === ANY_GPU || (wait.gpus & freed) !== 0) return false;
+  if (state.queue.size <= SHORT_QUEUE && dependsOnOtherGpus(wait.cause)) return false;
   // Cells are retried at the same moments, so that they keep their order.
   const retryAt = wait.plannedAt - (wait.plannedAt % RETRY_MS) + RETRY_MS;
   return !isDueElseWake(state, host, Math.min(wait.timer?.at ?? Infinity, retryAt));
+}
+
+/** Admission and the patience for an idle neighbour depend on the whole host, not on one GPU. */
+function dependsOnOtherGpus(cause: Cause): boolean {
+  return cause === 'crowded' || cause === 'just-used';
 }
 
 /** Whether the time `at` has come. If not, the session's waiting cell is planned again by then. */
