@@ -1,8 +1,6 @@
 // libcuda.so.1 without a card. Memory and copies are real; kernels compute nothing.
 // Each rule names its source, which README.md lists.
 #define _GNU_SOURCE
-#include <cuda.h>
-#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,48 +12,22 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "machine.h"
+#include "driver.h"
 
-enum { MOST_BLOCKS = 65536, CONTEXT_BYTES = 414 << 20, SLICE_MS = 20 };
+enum { CONTEXT_BYTES = 414 << 20, SLICE_MS = 20 };
 
-// An allocation. The host cannot read `address`: the content lies elsewhere.
-struct block {
-  char *address, *content;
-  size_t bytes;
-  int device, is_managed;
-};
+pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+pthread_cond_t unlocked = PTHREAD_COND_INITIALIZER;
+CUresult started = CUDA_ERROR_NOT_INITIALIZED, sticky_error;
+CUprocessState state = CU_PROCESS_STATE_RUNNING;
+int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS];
+__thread int *current;
 
-static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static pthread_cond_t unlocked = PTHREAD_COND_INITIALIZER;
-static CUresult started = CUDA_ERROR_NOT_INITIALIZED, sticky_error;
-static CUprocessState state = CU_PROCESS_STATE_RUNNING;
-static int device_count, card_of[MOST_CARDS], has_context[MOST_CARDS], workers[MOST_CARDS];
-static int has_communicator, is_poisoned, listener = -1;
+static int workers[MOST_CARDS], has_communicator, is_poisoned, listener = -1;
 static struct block blocks[MOST_BLOCKS];
 static int block_count;
 static size_t allocated[MOST_CARDS], bytes_to_host;
-// A context is the address of its entry in has_context.
-static __thread int *current, *pushed;
-
-static void leave(int *unused) { pthread_mutex_unlock(&mutex); }
-#define LOCKED __attribute__((cleanup(leave))) int locked = pthread_mutex_lock(&mutex)
-
-// [API] Every call fails before cuInit. [checkpoint] A call of a locked process blocks.
-#define ENTER                                                                       \
-  LOCKED;                                                                           \
-  while (state == CU_PROCESS_STATE_LOCKED || state == CU_PROCESS_STATE_CHECKPOINTED) \
-    pthread_cond_wait(&unlocked, &mutex);                                           \
-  if (started != CUDA_SUCCESS) return CUDA_ERROR_NOT_INITIALIZED
-
-// [API] After an error such as CUDA_ERROR_ASSERT, all further work returns the same error.
-#define ENTER_CONTEXT                               \
-  ENTER;                                            \
-  if (sticky_error) return sticky_error;            \
-  if (!current) return CUDA_ERROR_INVALID_CONTEXT; \
-  int device __attribute__((unused)) = current - has_context
-
-#define CHECK_DEVICE(device) \
-  if (device < 0 || device >= device_count) return CUDA_ERROR_INVALID_DEVICE
+static __thread int *pushed;
 
 static size_t room_on(int card) {
   size_t others = used_by_others(card);
@@ -75,7 +47,7 @@ static void publish_usage(void) {
 }
 
 // Takes memory of a card. The second check keeps two processes from both getting the last of it.
-static int claim(int device, size_t bytes) {
+int claim(int device, size_t bytes) {
   // [PyTorch] Its errors show refusals of 20 MB with 60 MB free.
   size_t unusable = (size_t)setting("unusable_mb") << 20;
   if (allocated[device] + bytes + unusable > room_on(card_of[device])) return 0;
@@ -85,6 +57,11 @@ static int claim(int device, size_t bytes) {
   allocated[device] -= bytes;
   publish_usage();
   return 0;
+}
+
+void give_back(int device, size_t bytes) {
+  allocated[device] -= bytes;
+  publish_usage();
 }
 
 static double now_ms(void) {
@@ -101,7 +78,20 @@ static void *map(size_t bytes, int protection) {
   return mmap(NULL, bytes, protection, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 }
 
-static struct block *block_at(CUdeviceptr pointer) {
+struct block *add_block(int device, size_t bytes) {
+  if (block_count == MOST_BLOCKS) abort();
+  blocks[block_count] =
+      (struct block){map(bytes, PROT_NONE), map(bytes, PROT_READ | PROT_WRITE), bytes, device};
+  return &blocks[block_count++];
+}
+
+void remove_block(struct block *block) {
+  munmap(block->address, block->bytes);
+  munmap(block->content, block->bytes);
+  *block = blocks[--block_count];
+}
+
+struct block *block_at(CUdeviceptr pointer) {
   for (struct block *block = blocks; block < blocks + block_count; block++)
     if (pointer - (CUdeviceptr)block->address < block->bytes) return block;
   return NULL;
@@ -189,13 +179,6 @@ CUresult cuDeviceGet(CUdevice *device, int ordinal) {
   return CUDA_SUCCESS;
 }
 
-CUresult cuDeviceGetAttribute(int *value, CUdevice_attribute attribute, CUdevice device) {
-  ENTER;
-  CHECK_DEVICE(device);
-  *value = 0;
-  return CUDA_SUCCESS;
-}
-
 CUresult cuDeviceGetUuid(CUuuid *uuid, CUdevice device) {
   ENTER;
   CHECK_DEVICE(device);
@@ -253,6 +236,12 @@ CUresult cuCtxPopCurrent(CUcontext *context) {
   return cuCtxSetCurrent((CUcontext)pushed);
 }
 
+CUresult cuCtxGetDevice(CUdevice *answer) {
+  ENTER_CONTEXT;
+  *answer = device;
+  return CUDA_SUCCESS;
+}
+
 CUresult cuCtxSynchronize(void) {
   ENTER_CONTEXT;
   return CUDA_SUCCESS;
@@ -268,11 +257,15 @@ CUresult cuMemGetInfo(size_t *free, size_t *total) {
 // [API] All processes on a card share its memory.
 CUresult cuMemAlloc(CUdeviceptr *pointer, size_t bytes) {
   ENTER_CONTEXT;
-  if (block_count == MOST_BLOCKS || !claim(device, bytes)) return CUDA_ERROR_OUT_OF_MEMORY;
-  struct block block = {map(bytes, PROT_NONE), map(bytes, PROT_READ | PROT_WRITE), bytes, device};
-  blocks[block_count++] = block;
-  *pointer = (CUdeviceptr)block.address;
+  if (!claim(device, bytes)) return CUDA_ERROR_OUT_OF_MEMORY;
+  *pointer = (CUdeviceptr)add_block(device, bytes)->address;
   return CUDA_SUCCESS;
+}
+
+CUresult cuMemAllocPitch(CUdeviceptr *pointer, size_t *pitch, size_t width, size_t height,
+                         unsigned element_bytes) {
+  *pitch = width;
+  return cuMemAlloc(pointer, width * height);
 }
 
 CUresult cuMemAllocManaged(CUdeviceptr *pointer, size_t bytes, unsigned flags) {
@@ -298,11 +291,8 @@ CUresult cuMemFree(CUdeviceptr pointer) {
   ENTER_CONTEXT;
   struct block *block = block_at(pointer);
   if (!block) return pointer ? CUDA_ERROR_INVALID_VALUE : CUDA_SUCCESS;
-  munmap(block->address, block->bytes);
-  munmap(block->content, block->bytes);
-  allocated[block->device] -= block->bytes;
-  *block = blocks[--block_count];
-  publish_usage();
+  give_back(block->device, block->bytes);
+  remove_block(block);
   return CUDA_SUCCESS;
 }
 
@@ -324,6 +314,22 @@ CUresult cuMemcpyHtoD(CUdeviceptr to, const void *from, size_t bytes) {
 CUresult cuMemsetD8(CUdeviceptr to, unsigned char value, size_t bytes) {
   ENTER_CONTEXT;
   memset(content_at(to), value, bytes);
+  return CUDA_SUCCESS;
+}
+
+CUresult cuMemsetD32(CUdeviceptr to, unsigned value, size_t count) {
+  ENTER_CONTEXT;
+  for (unsigned *content = (unsigned *)content_at(to); count > 0; count--) *content++ = value;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuMemHostAlloc(void **pointer, size_t bytes, unsigned flags) {
+  ENTER_CONTEXT;
+  return posix_memalign(pointer, 4096, bytes) ? CUDA_ERROR_OUT_OF_MEMORY : CUDA_SUCCESS;
+}
+
+CUresult cuMemFreeHost(void *pointer) {
+  free(pointer);
   return CUDA_SUCCESS;
 }
 
@@ -386,7 +392,9 @@ static int fails(const char *name) {
 // Parking and restoring take the time of one copy of all memory, or the time that is set.
 static void copy_all_memory(void) {
   long mb_per_s = setting("park_mb_per_s");
+  if (mb_per_s > 0) sleep_ms(1000.0 * (mapped_bytes >> 20) / mb_per_s);
   for (struct block *block = blocks; block < blocks + block_count; block++) {
+    if (block->is_range) continue;
     if (mb_per_s > 0) {
       sleep_ms(1000.0 * (block->bytes >> 20) / mb_per_s);
       continue;
@@ -448,7 +456,8 @@ static CUresult restore(CUcheckpointRestoreArgs *arguments) {
   for (int device = 0; device < device_count; device++) {
     // [checkpoint] Parking closed the device files. [reports] A lack of memory is final.
     int is_denied = has_context[device] && (!can_open(target[device]) || is_taken(target[device]));
-    if (!is_denied && allocated[device] <= room_on(target[device]) && !fails("restore_failures")) continue;
+    int is_lost = (exportable_count > 0 && setting("loses_exportable")) || fails("restore_failures");
+    if (!is_denied && allocated[device] <= room_on(target[device]) && !is_lost) continue;
     state = CU_PROCESS_STATE_FAILED;
     sticky_error = CUDA_ERROR_UNKNOWN;
     pthread_cond_broadcast(&unlocked);

@@ -27,6 +27,11 @@ long setting(const char *name) {
   return atol(text);
 }
 
+int unsupported_call(const char *name) {
+  if (setting("names_unsupported")) fprintf(stderr, "the pretend driver lacks %s\n", name);
+  return 801;
+}
+
 static char own_path[] = MACHINE "/users/XXXXXX";
 static int own_file = -1;
 

@@ -12,6 +12,9 @@ size_t card_bytes(int card);
 // The number in the file MACHINE/settings/NAME, or 0. README.md lists the names.
 long setting(const char *name);
 
+// The body of every call that is not imitated. Returns CUDA_ERROR_NOT_SUPPORTED.
+int unsupported_call(const char *name);
+
 // One process on one card.
 struct user {
   pid_t pid;

@@ -1,4 +1,4 @@
-// libcudart.so.13 over the pretend driver: the calls that PyTorch needs for tensors, generators and
+// libcudart over the pretend driver: the calls that libraries need for arrays, generators and
 // autograd. The build adds all other calls of the real library, which answer "not supported".
 #define _GNU_SOURCE
 #include <cuda.h>
@@ -31,9 +31,24 @@ static int start(void) {
   return cuInit(0) ?: cuDeviceGetCount(&count);
 }
 
+// [API] NVIDIA's runtime opens the driver by its name, and looks its functions up.
+static void *entry_point(const char *name, unsigned version) {
+  void *driver = dlopen("libcuda.so.1", RTLD_NOW), *function = NULL;
+  __typeof__(&cuGetProcAddress) look_up = dlsym(driver, "cuGetProcAddress_v2");
+  look_up(name, &function, version, 0, NULL);
+  return function;
+}
+
+#define LOOKED_UP(name)                                         \
+  ({                                                            \
+    static __typeof__(&name) function;                          \
+    function ?: (function = entry_point(#name, CUDA_VERSION)); \
+  })
+
 static int enter(void) {
   CUcontext context;
-  return cuInit(0) ?: cuDevicePrimaryCtxRetain(&context, device) ?: cuCtxSetCurrent(context);
+  return cuInit(0) ?: LOOKED_UP(cuDevicePrimaryCtxRetain)(&context, device)
+                   ?: cuCtxSetCurrent(context);
 }
 
 static cudaError_t synchronize(void) {
@@ -75,7 +90,7 @@ static CUresult unsupported(void) { return CUDA_ERROR_NOT_SUPPORTED; }
 cudaError_t cudaGetDriverEntryPointByVersion(const char *name, void **function, unsigned version,
                                              unsigned long long flags,
                                              enum cudaDriverEntryPointQueryResult *status) {
-  *function = dlsym(dlopen("libcuda.so.1", RTLD_NOW), name) ?: unsupported;
+  *function = entry_point(name, version) ?: unsupported;
   if (status) *status = cudaDriverEntryPointSuccess;
   return cudaSuccess;
 }
@@ -112,7 +127,7 @@ cudaError_t cudaGetDeviceProperties(struct cudaDeviceProp *properties, int of) {
       .regsPerMultiprocessor = 65536,
       .l2CacheSize = 40 << 20,
   };
-  TRY(start() ?: cuDeviceGetUuid((CUuuid *)&properties->uuid, of));
+  TRY(start() ?: LOOKED_UP(cuDeviceGetUuid)((CUuuid *)&properties->uuid, of));
   properties->totalGlobalMem = pretend_total_bytes(of);
   return cudaSuccess;
 }
@@ -123,7 +138,7 @@ cudaError_t cudaMemGetInfo(size_t *free, size_t *total) {
 }
 
 cudaError_t cudaMalloc(void **pointer, size_t bytes) {
-  TRY(enter() ?: cuMemAlloc((CUdeviceptr *)pointer, bytes));
+  TRY(enter() ?: LOOKED_UP(cuMemAlloc)((CUdeviceptr *)pointer, bytes));
   return cudaSuccess;
 }
 
@@ -133,7 +148,7 @@ cudaError_t cudaFree(void *pointer) {
 }
 
 cudaError_t cudaHostAlloc(void **pointer, size_t bytes, unsigned flags) {
-  TRY(enter() ?: (posix_memalign(pointer, 4096, bytes) ? cudaErrorMemoryAllocation : 0));
+  TRY(enter() ?: cuMemHostAlloc(pointer, bytes, flags));
   return cudaSuccess;
 }
 
@@ -201,12 +216,14 @@ cudaError_t cudaStreamIsCapturing(cudaStream_t stream, enum cudaStreamCaptureSta
   return cudaSuccess;
 }
 
+#if CUDA_VERSION >= 13000
 cudaError_t cudaStreamGetCaptureInfo(cudaStream_t stream, enum cudaStreamCaptureStatus *status,
                                      unsigned long long *id, cudaGraph_t *graph,
                                      const cudaGraphNode_t **nodes, const cudaGraphEdgeData **edges,
                                      size_t *count) {
   return cudaStreamIsCapturing(stream, status);
 }
+#endif
 
 cudaError_t cudaThreadExchangeStreamCaptureMode(enum cudaStreamCaptureMode *mode) { return 0; }
 
@@ -226,6 +243,9 @@ void __cudaRegisterFunction(void **binary, const void *function, const char *nam
   if (strstr(name, "_assert_async_cuda_kernelIbE")) assert_kernel = function;
 }
 
+void __cudaRegisterVar(void) {}
+void __cudaRegisterFatBinaryEnd(void) {}
+void __cudaUnregisterFatBinary(void) {}
 unsigned __cudaPushCallConfiguration(void) { return 0; }
 cudaError_t __cudaPopCallConfiguration(void) { return cudaSuccess; }
 

@@ -1,0 +1,92 @@
+// Streams, events and kernels of the pretend driver. All work is done when its call returns, so
+// there is nothing to keep. Like every call, these block while the process is parked.
+#include <stdlib.h>
+
+#include "driver.h"
+
+static CUresult create(void *handle) {
+  *(void **)handle = malloc(1);
+  return cuCtxSynchronize();
+}
+
+static CUresult destroy(void *handle) {
+  free(handle);
+  return CUDA_SUCCESS;
+}
+
+CUresult cuStreamCreate(CUstream *stream, unsigned flags) { return create(stream); }
+CUresult cuStreamCreateWithPriority(CUstream *s, unsigned flags, int rank) { return create(s); }
+CUresult cuStreamDestroy(CUstream stream) { return destroy(stream); }
+CUresult cuStreamQuery(CUstream stream) { return cuCtxSynchronize(); }
+CUresult cuStreamSynchronize(CUstream stream) { return cuCtxSynchronize(); }
+CUresult cuStreamWaitEvent(CUstream s, CUevent e, unsigned flags) { return cuCtxSynchronize(); }
+
+CUresult cuCtxGetStreamPriorityRange(int *least, int *greatest) {
+  *least = 0;
+  *greatest = -3;
+  return cuCtxSynchronize();
+}
+
+CUresult cuStreamIsCapturing(CUstream stream, CUstreamCaptureStatus *status) {
+  *status = CU_STREAM_CAPTURE_STATUS_NONE;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuEventCreate(CUevent *event, unsigned flags) { return create(event); }
+CUresult cuEventDestroy(CUevent event) { return destroy(event); }
+CUresult cuEventRecord(CUevent event, CUstream stream) { return CUDA_SUCCESS; }
+CUresult cuEventQuery(CUevent event) { return CUDA_SUCCESS; }
+CUresult cuEventSynchronize(CUevent event) { return CUDA_SUCCESS; }
+
+CUresult cuLaunchHostFunc(CUstream stream, CUhostFn function, void *data) {
+  function(data);
+  return CUDA_SUCCESS;
+}
+
+CUresult cuMemcpyHtoDAsync(CUdeviceptr to, const void *from, size_t bytes, CUstream stream) {
+  return cuMemcpyHtoD(to, from, bytes);
+}
+
+CUresult cuMemcpyDtoHAsync(void *to, CUdeviceptr from, size_t bytes, CUstream stream) {
+  return cuMemcpyDtoH(to, from, bytes);
+}
+
+CUresult cuMemcpyDtoDAsync(CUdeviceptr to, CUdeviceptr from, size_t bytes, CUstream stream) {
+  return cuMemcpy(to, from, bytes);
+}
+
+CUresult cuMemsetD8Async(CUdeviceptr to, unsigned char value, size_t bytes, CUstream stream) {
+  return cuMemsetD8(to, value, bytes);
+}
+
+CUresult cuMemsetD32Async(CUdeviceptr to, unsigned value, size_t count, CUstream stream) {
+  return cuMemsetD32(to, value, count);
+}
+
+CUresult cuModuleLoadData(CUmodule *module, const void *image) { return create(module); }
+CUresult cuModuleLoadFatBinary(CUmodule *module, const void *image) { return create(module); }
+CUresult cuModuleUnload(CUmodule module) { return destroy(module); }
+
+CUresult cuModuleGetFunction(CUfunction *function, CUmodule module, const char *name) {
+  return create(function);
+}
+
+CUresult cuFuncGetAttribute(int *value, CUfunction_attribute attribute, CUfunction function) {
+  *value = attribute == CU_FUNC_ATTRIBUTE_MAX_THREADS_PER_BLOCK ? 1024 : 0;
+  return CUDA_SUCCESS;
+}
+
+CUresult cuFuncSetAttribute(CUfunction function, CUfunction_attribute attribute, int value) {
+  return CUDA_SUCCESS;
+}
+
+CUresult cuLaunchKernel(CUfunction function, unsigned grid_x, unsigned grid_y, unsigned grid_z,
+                        unsigned block_x, unsigned block_y, unsigned block_z, unsigned shared,
+                        CUstream stream, void **arguments, void **extra) {
+  return cuCtxSynchronize();
+}
+
+CUresult cuLaunchKernelEx(const CUlaunchConfig *config, CUfunction function, void **arguments,
+                          void **extra) {
+  return cuCtxSynchronize();
+}
