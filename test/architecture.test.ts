@@ -136,7 +136,8 @@ const MAY_DISCARD = {
   'the object has no such part': 'ask_psutil attributes_of module_names namespace_of take',
   'a value that needs the module reports it': 'give import_named import_now',
   'no value depends on it':
-    'do_execute cached_bytes empty_caches find_fields flush_output make_array_view no_output trace_of versions_of',
+    'do_execute bytes_beside cached_bytes empty_caches empty_caches end_on_cards ' +
+    'find_fields flush_output make_array_view no_output trace_of versions_of',
 };
 
 test('the helper reports exceptions through problems.py, unless they can hide no lost state', () => {

@@ -96,8 +96,7 @@ export const GPU_OPTIONS = inGroup('cards', {
     default: 1,
     max: 1,
     source: 'code',
-    meaning:
-      'in the simulator, 1: a failed allocation waits for memory, as with PyTorch; 0: the cell fails, as with JAX',
+    meaning: 'in the simulator, 1: a failed allocation waits for memory; 0: the cell fails',
   },
   parkedMb: {
     default: -1,

@@ -12,9 +12,9 @@ import {
 const MARGIN_SHARE = 0.05;
 /** With less free memory than this, a process cannot start CUDA and do anything with it. */
 const MIN_CONTEXT_MB = 256;
-/** The room for a usual CUDA context. Only PyTorch asks for room before it creates one. */
+/** The room for a usual CUDA context. */
 export const CONTEXT_ROOM_MB = 512;
-/** cuBLAS, cuDNN, NCCL and a kernel's first launch take up to this much without asking for room. */
+/** The driver itself takes up to this much without asking for room, as for a kernel's first launch. */
 export const RESERVE_MB = CONTEXT_ROOM_MB;
 /** A GPU refuses allocations while its driver still shows up to this much as free. */
 export const UNUSABLE_MB = 128;

@@ -53,6 +53,6 @@ export function variantsOf(server: DemoServer): Variant[] {
       .filter((gb) => gb !== modelGb && gb <= gpuGb)
       .map((gb) => other('range', `${gb} GB models`, { modelGb: gb })),
     without('without parking', { parking: false }),
-    without('without asking for room, as with JAX', { askForRoom: 0 }),
+    without('without asking for room', { askForRoom: 0 }),
   ];
 }

@@ -81,7 +81,7 @@ export const GPU_LIMITS = {
 export const ASK_FOR_ROOM = {
   askForRoom: [
     1,
-    '1: a failed cudaMalloc waits until neighbours have given way, and is tried again',
+    '1: a failed GPU allocation waits until neighbours have given way, and is tried again',
     { min: 0, max: 1 },
   ],
 } as const;

@@ -53,14 +53,25 @@ export async function parkingTold(
 }
 
 /** Whether a failed allocation can ask idle notebooks for room. */
-export async function roomTold(): Promise<Told> {
+export async function roomTold(data: string, nvidia = NVIDIA_PLACES): Promise<Told> {
+  const off = (why: string, todo: string): Told =>
+    warning(
+      `asking for room is off: ${why}`,
+      `A cell can run out of GPU memory that idle notebooks hold, and must then be run again. ${todo}`,
+    );
   const library = await roomLibrary();
-  if (!('failure' in library)) return ok('failed GPU allocations can ask for room');
-  return warning(
-    `asking for room is off: ${library.failure}`,
-    'A cell can run out of GPU memory that idle notebooks hold, and must then be run again. ' +
+  if ('failure' in library)
+    return off(
+      library.failure,
       'Install a C compiler (sudo apt install gcc libc6-dev), and restart the agent.',
+    );
+  const driver = await nvidiaDriver(nvidia).catch(() => '');
+  const verdicts = (await verdictsOfSite(data, 'stand-in')).filter(
+    (each) => each.driver === driver,
   );
+  const bad = verdicts.find(hasFailed);
+  if (bad === undefined) return ok('failed GPU allocations can ask for room');
+  return off(String(bad.reason), 'Please report this, with nbos doctor --gpu --report FILE.');
 }
 
 /** Whether the host keeps kernels off each other's GPUs. `whyNot` is '' if it does. */

@@ -27,9 +27,8 @@ COPY --from=lab /lab/share /opt/nbos/jupyterlab/share
 # The image has no compiler, so it brings the library with which failed GPU allocations ask for room.
 FROM ${BASE} AS room
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends gcc libc6-dev
-COPY --from=package /package/live/helper/ask_for_room.c /
-RUN cc -O2 -shared -fPIC -nostdlib -fno-stack-protector -U_FORTIFY_SOURCE \
-    -o /ask_for_room.so /ask_for_room.c
+COPY --from=package /package/live/helper/stand-in /stand-in
+RUN cd /tmp && sh /stand-in/build /stand-in/built.so
 
 FROM ${BASE}
 # With bpftool an agent in a container enforces leases of GPUs on cgroup v2.
@@ -42,7 +41,7 @@ COPY package.json package-lock.json ./
 RUN npm ci --omit=dev --ignore-scripts --no-audit && npm cache clean --force
 COPY --from=files-and-lab /opt/nbos /opt/nbos
 COPY --from=files-and-lab /opt/notebookos ./
-COPY --from=room /ask_for_room.so live/helper/
+COPY --from=room /stand-in/built.so live/helper/stand-in/
 RUN ln -s /opt/notebookos/dist/cli/main.js /usr/local/bin/nbos
 # GKE mounts the NVIDIA driver here, and leaves it to the image to search there.
 ENV PATH=${PATH}:/usr/local/nvidia/bin LD_LIBRARY_PATH=/usr/local/nvidia/lib64

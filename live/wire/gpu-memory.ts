@@ -29,8 +29,13 @@ export interface Outsider {
  * `waiting`: no GPU has had room for the trial yet.
  */
 export type ParkingStatus =
-  | { readonly state: 'waiting' | 'trying' | 'on' }
+  | { readonly state: 'waiting' | 'trying' }
+  /** `whyNoExportable`: why processes with exportable memory, as JAX has, are not parked */
+  | { readonly state: 'on'; readonly whyNoExportable?: string }
   | { readonly state: 'off'; readonly reason: string };
+
+/** `whyNoRoom` of a host that has just started, or whose GPUs have had no room for a trial. */
+export const STAND_IN_AWAITED = 'its trial has not ended yet';
 
 /** What a heartbeat says about the memory of a host's real GPUs. */
 export interface GpuReport {

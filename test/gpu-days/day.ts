@@ -8,6 +8,10 @@ export type MemoryStep =
   | { readonly to: 'batch'; readonly mb: number }
   /** allocates one tensor that no GPU can hold, or blocks until that fails, and catches the error */
   | { readonly to: 'overshoot' | 'fill' }
+  /** as `batch`, but the cell fails or is interrupted there, and its traceback keeps the blocks */
+  | { readonly to: 'break-off'; readonly mb: number }
+  /** as `batch`, with as much of this as the process is told is free */
+  | { readonly to: 'take-free'; readonly mb: number }
   | { readonly to: 'empty-cache' };
 
 export const BLOCK_MB = 200;
@@ -17,8 +21,12 @@ export interface Person {
   readonly isScript: boolean;
   /** its process holds a value that a restart would lose */
   readonly isPinned: boolean;
-  /** its library allocates through the driver, and so never asks for room */
+  /** its library allocates by a call that the stand-in does not wrap, and so never asks for room */
   readonly bypassesWrapper: boolean;
+  /** its memory is mapped in small pieces, each of which asks for room at its first failure */
+  readonly mapsMemory?: boolean;
+  /** its allocations wait with Python's GIL, so that its helper cannot answer */
+  readonly holdsGil?: boolean;
   /** its cell is a terminal's program or waits at a prompt, and holds memory without computing */
   readonly idlesInCell: boolean;
 }
@@ -40,6 +48,8 @@ export interface Day {
   readonly outsideMb: number;
   /** `cannot-restore`: the driver parks a process, and then destroys it */
   readonly driver: 'parks' | 'old' | 'cannot-restore';
+  /** the host's trial has shown that the driver cannot restore mapped memory */
+  readonly losesMapped?: boolean;
   readonly people: readonly Person[];
   readonly actions: readonly Action[];
 }
@@ -97,5 +107,27 @@ export function randomDay(seed: number, { maxPeople = 6, cells = 14 } = {}): Day
     driver: dice.of(['parks', 'parks', 'parks', 'old', 'cannot-restore']),
     people,
     actions,
+  };
+}
+
+/** Changes some people's libraries and some cells. Its own dice leave the rest of the day as it is. */
+export function withOtherCode(day: Day, seed: number): Day {
+  const dice = new Dice(seed + 1);
+  const changed = (step: MemoryStep): MemoryStep[] => {
+    if (step.to === 'fill' && dice.chance(30)) return [{ to: 'break-off', mb: 100_000 }];
+    if (step.to !== 'batch') return [step];
+    return [{ to: dice.of(['batch', 'batch', 'break-off', 'take-free'] as const), mb: step.mb }];
+  };
+  return {
+    ...day,
+    losesMapped: dice.chance(20),
+    people: day.people.map((each) => ({
+      ...each,
+      mapsMemory: dice.chance(30),
+      holdsGil: dice.chance(30),
+    })),
+    actions: day.actions.map((each) =>
+      each.steps === undefined ? each : { ...each, steps: each.steps.flatMap(changed) },
+    ),
   };
 }

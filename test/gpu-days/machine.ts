@@ -5,7 +5,11 @@ import { BLOCK_MB, type Day, type MemoryStep } from './day.ts';
 export const CONTEXT_MB = 414;
 export const BUSY_PERCENT = 30;
 const BATCH_MS = 1_000;
-/** As in ask_for_room.c. */
+/** The pieces of PyTorch's expandable segments. */
+const PIECE_MB = 20;
+/** As in gpu/tracebacks.py. */
+const AMPLE = 8;
+/** As in stand-in/driver.c. */
 const EXTRA_MB = [0, 128, 512];
 const MAX_TRIES = 20;
 
@@ -102,6 +106,12 @@ export class Machine implements GpuAccess {
 export interface Hooks {
   limitMb?(): number | undefined;
   makeRoom?(mb: number, extraMb: number): Promise<boolean>;
+  /** what is added to the driver's figure of the free memory */
+  idleMb?(): Promise<number>;
+  /** whether a traceback is released before a cell that may need its memory */
+  readonly releasesTracebacks?: boolean;
+  /** see `Person`; a property of the process itself */
+  readonly mapsMemory?: boolean | undefined;
   /** the driver has refused this much for good */
   refused?(mb: number): void;
   /** resolves once the process is not suspended */
@@ -115,6 +125,9 @@ export class TorchProcess {
   modelMb = 0;
   reservedMb = 0;
   #batchMb = 0;
+  #tracebackMb = 0;
+  /** An allocation waits for the answer to its request for room. */
+  isWaiting = false;
   readonly #machine: Machine;
   readonly #hooks: Hooks;
 
@@ -124,61 +137,105 @@ export class TorchProcess {
     machine.processes.set(id, this);
   }
 
+  /** As the helper reports it, with the tensors of a traceback. */
   get cacheMb(): number {
     return this.reservedMb - this.modelMb - this.#batchMb;
+  }
+
+  get #unusedMb(): number {
+    return this.cacheMb - this.#tracebackMb;
   }
 
   mbOn(gpu: number): number {
     return gpu === this.gpu && !this.isParked ? CONTEXT_MB + this.reservedMb : 0;
   }
 
+  /** As the helper does it. PyTorch itself leaves a traceback alone. */
   emptyCache(): void {
+    this.#tracebackMb = 0;
     this.reservedMb -= this.cacheMb;
   }
 
   /** @throws OutOfMemory */
   async run(gpu: number, steps: readonly MemoryStep[]): Promise<void> {
-    if (this.gpu === -1) await this.#hooks.makeRoom?.(0, 0);
-    if (this.gpu === -1 && this.#machine.freeOn(gpu) < CONTEXT_MB) this.#refuse(CONTEXT_MB);
+    if (this.gpu === -1) await this.#awaitFree(gpu, CONTEXT_MB, 0);
     this.gpu = gpu;
+    await this.#hooks.awake?.();
+    const isScarce = this.#machine.shownFreeOn(gpu) < AMPLE * this.#tracebackMb;
+    if (this.#hooks.releasesTracebacks && isScarce) this.emptyCache();
     for (const step of steps) {
       await this.#hooks.awake?.();
-      if (step.to === 'empty-cache') this.emptyCache();
-      else if (step.to === 'batch') await this.#batch(step.mb);
+      if (step.to === 'empty-cache') this.reservedMb -= this.#unusedMb;
+      else if (step.to === 'batch') await this.#batch(step.mb, 'fails');
+      else if (step.to === 'take-free')
+        await this.#batch(Math.min(step.mb, await this.#freeMb()), 'fails');
+      else if (step.to === 'break-off') return this.#batch(step.mb, 'breaks-off').catch(ignoreLack);
       else if (step.to === 'load') {
         this.modelMb = 0;
         await this.#reserve(step.mb);
         this.modelMb = step.mb;
       } else
-        await (step.to === 'fill' ? this.#batch(Infinity) : this.#reserve(1e6)).catch((error) => {
-          if (!(error instanceof OutOfMemory)) throw error;
-        });
+        await (step.to === 'fill' ? this.#batch(Infinity, 'catches') : this.#reserve(1e6)).catch(
+          ignoreLack,
+        );
     }
   }
 
-  async #batch(mb: number): Promise<void> {
+  /** In whole blocks, with one to spare. */
+  async #freeMb(): Promise<number> {
+    const idleMb = (await this.#hooks.idleMb?.()) ?? 0;
+    await this.#hooks.awake?.();
+    const freeMb = this.#machine.shownFreeOn(this.gpu) + idleMb;
+    return BLOCK_MB * (Math.floor(freeMb / BLOCK_MB) - 1);
+  }
+
+  async #batch(mb: number, code: 'fails' | 'catches' | 'breaks-off'): Promise<void> {
+    let leavesTraceback = code !== 'catches';
     try {
       for (; this.#batchMb < mb; this.#batchMb += BLOCK_MB) await this.#reserve(BLOCK_MB);
       await sleep(BATCH_MS);
+      leavesTraceback = code === 'breaks-off';
     } finally {
+      if (leavesTraceback) this.#tracebackMb = this.#batchMb;
       this.#batchMb = 0;
     }
   }
 
   async #reserve(mb: number): Promise<void> {
-    if (this.cacheMb >= mb) return;
-    this.emptyCache();
-    if (this.reservedMb + mb > (this.#hooks.limitMb?.() ?? Infinity)) throw new OutOfMemory();
-    for (let tries = 0; this.#machine.freeOn(this.gpu) < mb; tries++) {
+    if (this.#unusedMb >= mb) return;
+    const { mapsMemory, limitMb } = this.#hooks;
+    // An expandable segment grows by what is lacking.
+    if (!mapsMemory) this.reservedMb -= this.#unusedMb;
+    const before = this.reservedMb;
+    const lackingMb = mb - this.#unusedMb;
+    if (before + lackingMb > (limitMb?.() ?? Infinity)) throw new OutOfMemory();
+    const pieceMb = mapsMemory ? PIECE_MB : lackingMb;
+    try {
+      for (; this.reservedMb < before + lackingMb; this.reservedMb += pieceMb)
+        if (this.#machine.freeOn(this.gpu) < pieceMb) await this.#awaitFree(this.gpu, pieceMb);
+    } catch (error) {
+      this.reservedMb = before;
+      throw error;
+    }
+  }
+
+  async #awaitFree(gpu: number, mb: number, askedMb = mb): Promise<void> {
+    for (let tries = 0; this.#machine.freeOn(gpu) < mb; tries++) {
       const extraMb = EXTRA_MB[Math.min(tries, EXTRA_MB.length - 1)]!;
-      if (tries === MAX_TRIES || !(await this.#hooks.makeRoom?.(mb, extraMb))) this.#refuse(mb);
+      this.isWaiting = true;
+      const hasRoom = tries < MAX_TRIES && (await this.#hooks.makeRoom?.(askedMb, extraMb));
+      this.isWaiting = false;
+      if (!hasRoom) this.#refuse(mb);
       await this.#hooks.awake?.();
     }
-    this.reservedMb += mb;
   }
 
   #refuse(mb: number): never {
     this.#hooks.refused?.(mb);
     throw new OutOfMemory();
   }
+}
+
+function ignoreLack(error: unknown): void {
+  if (!(error instanceof OutOfMemory)) throw error;
 }

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert';
 import { RESERVE_MB, withMarginMb } from '../../core/gpus/booking.ts';
 import { seedCount, seedsWith } from '../seeds.ts';
 import { inVirtualTime } from '../virtual-time.ts';
-import { type Day, type MemoryStep, randomDay } from './day.ts';
+import { type Day, type MemoryStep, randomDay, withOtherCode } from './day.ts';
 import { Machine, TorchProcess } from './machine.ts';
 import { type Kernel, Site } from './site.ts';
 
@@ -34,7 +34,11 @@ async function fitsPlainly(day: Day): Promise<boolean> {
   const refused = (mb: number): void => {
     fits &&= mb > Math.max(...gpusMb);
   };
-  const processes = people.map((_, id) => new TorchProcess(machine, `${id}`, { refused }));
+  // A cell that takes less because it sees too little free memory has not fitted.
+  const idleMb = async (): Promise<number> => sizeMb;
+  const processes = people.map(
+    ({ mapsMemory }, id) => new TorchProcess(machine, `${id}`, { refused, mapsMemory, idleMb }),
+  );
   for (const { person, steps } of actions)
     if (steps !== undefined)
       await processes[person]!.run(0, steps).catch(() => assert.not.ok(fits));
@@ -65,7 +69,7 @@ async function insist(
 }
 
 /** Lives the day here. A person whose cell waits falls behind, and catches up later. */
-async function liveHere(day: Day): Promise<string[]> {
+async function liveHere(day: Day): Promise<Site> {
   const site = new Site(day);
   for (const person of day.people) await site.open(person);
   let reached = -1;
@@ -84,19 +88,19 @@ async function liveHere(day: Day): Promise<string[]> {
     kernel.close();
   };
   await Promise.all([clock(), ...site.kernels.map(live)]);
-  return site.seen;
+  return site;
 }
 
 test('a day that fits as plain processes is left alone, and in any other everybody finishes', async () => {
   const failures: string[] = [];
   const reached = new Map<string, number>();
   for (const seed of seedsWith(SEEDS, REGRESSIONS)) {
-    const day = randomDay(seed);
+    const day = REGRESSIONS.includes(seed) ? randomDay(seed) : withOtherCode(randomDay(seed), seed);
     try {
       const fits = await inVirtualTime(() => fitsPlainly(day));
-      const seen = await inVirtualTime(() => liveHere(day));
+      const { seen, counted } = await inVirtualTime(() => liveHere(day));
       const kinds = new Set(seen.map((each) => each.split(' ')[0]!));
-      for (const each of [fits ? 'fits' : 'crowded', ...kinds])
+      for (const each of [fits ? 'fits' : 'crowded', ...kinds, ...new Set(counted)])
         reached.set(each, (reached.get(each) ?? 0) + 1);
       // A move away from a training is for speed, not for memory.
       if (fits)
@@ -112,7 +116,18 @@ test('a day that fits as plain processes is left alone, and in any other everybo
   console.log('days:', JSON.stringify(Object.fromEntries(reached)));
   assert.ok(failures.length === 0, failures.join('\n'));
   if (SEEDS >= 75)
-    for (const each of ['fits', 'trim', 'park', 'end', 'wait', 'queue', 'suspend', 'error'])
+    for (const each of [
+      'fits',
+      'trim',
+      'park',
+      'end',
+      'wait',
+      'queue',
+      'suspend',
+      'error',
+      'available',
+      'silent',
+    ])
       assert.ok(reached.has(each), `no day reaches: ${each}`);
 });
 

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
 import type { Effect, Execute } from '../../core/effects.ts';
+import { NbosError } from '../../core/errors.ts';
 import type { CellSubmitted, Event } from '../../core/events.ts';
 import { occupiedMb, UNUSABLE_MB } from '../../core/gpus/booking.ts';
 import { agreesWithState } from '../../core/gpus/processes.ts';
@@ -13,7 +14,8 @@ import { vectorForGpus } from '../../core/state/resources.ts';
 import { DeviceGuard } from '../../live/agent/gpu/device-guard.ts';
 import type { KernelDevices } from '../../live/agent/gpu/kernel-devices.ts';
 import type { Room } from '../../live/agent/gpu/ledger/make-room.ts';
-import type { ParkingTrials } from '../../live/agent/gpu/parking-proof.ts';
+import type { ParkingTrials, Verdict } from '../../live/agent/gpu/parking-proof.ts';
+import { HelperCuda } from '../../live/agent/kernel/cuda.ts';
 import { claimForHost } from '../../live/gateway/cells/host-claim.ts';
 import { Repeats } from '../../live/gateway/cells/repeats.ts';
 import { configFor } from '../../sim/policy-file.ts';
@@ -37,13 +39,12 @@ const NO_TIMES = {
 
 type Untimed<E> = E extends Event ? Omit<E, 'at'> : never;
 
-function failingTrials(gpus: number): ParkingTrials {
+function trialsWith(gpus: number, parking: Verdict): ParkingTrials {
   return {
     models: new Array(gpus).fill('A'),
-    missingLibrary: undefined,
-    recall: async () => undefined,
+    recall: async (subject) => (subject === 'stand-in' ? { is: 'passed' } : parking),
     forget: async () => undefined,
-    run: async () => ({ is: 'failed', reason: 'the restore failed' }),
+    run: async () => parking,
   };
 }
 
@@ -59,19 +60,25 @@ export class Site {
   readonly kernels: Kernel[] = [];
   /** Everything that a plain process would not have met, such as `trim 0` or `wait 1`. */
   readonly seen: string[] = [];
+  /** Further events that a batch of days should reach. They disturb nobody. */
+  readonly counted: string[] = [];
   readonly #serving = new SuspensionsServe();
   #measured = '';
   #ticked: Promise<void> | undefined;
 
   constructor(
-    { gpusMb, driver, ...losses }: Pick<Day, 'gpusMb' | 'driver'> & Partial<Day>,
+    { gpusMb, driver, losesMapped, ...losses }: Pick<Day, 'gpusMb' | 'driver'> & Partial<Day>,
     policy: Policy = shared,
   ) {
     this.driver = driver;
     this.machine = new Machine(gpusMb, losses);
     const log = pino({ level: 'silent' });
     const limits = { parkedMb: PARKED_MB, askForRoom: 1 };
-    const trials = driver === 'cannot-restore' ? failingTrials(gpusMb.length) : undefined;
+    const parking: Verdict =
+      driver === 'cannot-restore'
+        ? { is: 'failed', reason: 'the restore failed' }
+        : { is: 'passed', ...(losesMapped && { whyNoExportable: 'the restore failed' }) };
+    const trials = trialsWith(gpusMb.length, parking);
     this.guard = new DeviceGuard(gpusMb.length, this.machine, log, limits, undefined, trials);
     const server = {
       hosts: 1,
@@ -186,11 +193,10 @@ export class Kernel {
   readonly #person: Partial<Person>;
   readonly #repeats = new Repeats();
   #cell = 0;
+  #endedCell = 0;
   #gpu = -1;
   #run: Pick<Execute, 'execution' | 'ticket'> | undefined;
   #room: Room | undefined;
-  /** There was room for a CUDA context when the process asked for it. */
-  #hadContextRoom = false;
   /** By kernel: the memory that the agent had booked when it granted this kernel's latest lease. */
   #bookedMb = new Map<string, number>();
   /** The latest refusal is one of the limits that the manual names. */
@@ -212,18 +218,66 @@ export class Kernel {
       limitMb: () => this.devices.limitMb(true),
       makeRoom: async (mb, extraMb) => {
         if (!this.asksForRoom) return false;
-        this.#hadContextRoom = mb === 0 && this.#site.machine.freeOn(this.#gpu) >= CONTEXT_MB;
         const { signal } = new AbortController();
         this.#room = await this.devices.makeRoom({ mb, extraMb, signal, isInCell: () => true });
         return this.#room === 'made';
       },
+      idleMb: () => this.#checkedIdleMb(),
+      releasesTracebacks: true,
+      mapsMemory: this.#person.mapsMemory,
       refused: (mb) => this.#checkRefusal(mb),
       awake: () => this.#site.until(() => this.phase !== 'suspended'),
     });
   }
 
   get canLeave(): boolean {
-    return this.#site.driver === 'parks' || !this.#person.isPinned;
+    return this.survivesParking || !this.#person.isPinned;
+  }
+
+  get survivesParking(): boolean {
+    return this.#site.driver === 'parks' && !this.#hasLostMemory;
+  }
+
+  get #hasLostMemory(): boolean {
+    return this.#person.mapsMemory === true && !this.devices.parksExportable();
+  }
+
+  /** Fails if the process is promised memory that no idle neighbour has, or is not told of some. */
+  async #checkedIdleMb(): Promise<number> {
+    if (!this.asksForRoom) return 0;
+    const { idleMb } = await this.devices.neighbours();
+    if (this.phase !== 'running') return 0;
+    const others = this.#site.kernels.filter((each) => each !== this && each.phase !== 'closed');
+    const givenMb = ({ process, canLeave }: Kernel): number =>
+      Math.min(process.mbOn(this.#gpu), canLeave ? Infinity : process.cacheMb);
+    const idle = others.filter(({ phase }) => phase === 'idle');
+    const trueMb = idle.reduce((sum, each) => sum + givenMb(each), 0);
+    const told = `${this.session} was told of ${idleMb} MB, and idle neighbours have ${trueMb}`;
+    assert.ok(idleMb <= trueMb, told);
+    if (others.every((each) => each.#cell === each.#endedCell)) assert.is(idleMb, trueMb, told);
+    if (idleMb > 0) this.#site.counted.push('available');
+    return idleMb;
+  }
+
+  /** Asks as the supervisor does, through the agent's own client of the helper and checkpointer. */
+  async #mayBeSuspended(): Promise<boolean> {
+    if (this.#site.driver === 'old' || this.#hasLostMemory) return false;
+    const isSilent = (): boolean => this.#person.holdsGil === true && this.process.isWaiting;
+    if (!isSilent()) return true;
+    const cuda = new HelperCuda({
+      ask: async (_channel, _type, _content, ms = 0) => {
+        const giveUpAt = performance.now() + ms;
+        while (isSilent() && performance.now() < giveUpAt) await sleep(TICK_MS);
+        if (isSilent()) throw new NbosError('kernel-timeout', 'no answer');
+        return {};
+      },
+      checkpoint: async () => ({ state: 'done' }),
+      runningCell: () => ({ hasGpus: true }),
+      isRunnable: () => false,
+      isWaitingForRoom: () => this.process.isWaiting,
+    });
+    this.#site.counted.push('silent');
+    return (await cuda.measure()).reason === '';
   }
 
   /** Tells the scheduler of an allocation that waits, as the gateway does at a heartbeat. */
@@ -297,6 +351,7 @@ export class Kernel {
       runMs: performance.now() - startedAt,
     });
     this.orders.length = 0;
+    this.#endedCell = this.#cell;
     site.post({ kind: 'execution-replied', execution, ticket, stateCommitMs: 0, replyMs: 0 });
     return isFine;
   }
@@ -361,7 +416,7 @@ export class Kernel {
   async #enter(): Promise<boolean> {
     if (this.process.isParked) {
       if (!(await this.devices.fits([this.#gpu]))) return false;
-      assert.is(this.#site.driver, 'parks', 'a restore has destroyed a process');
+      assert.ok(this.survivesParking, 'a restore has destroyed a process');
       this.process.isParked = false;
       assert.ok(this.#site.machine.freeOn(this.#gpu) >= 0, 'a restore found too little memory');
       this.devices.restored([this.#gpu]);
@@ -375,10 +430,15 @@ export class Kernel {
     assert.is(this.devices.watch(this.session + 1, performance.now()), undefined);
     this.#describe();
     if (this.phase === 'idle') await this.#giveWay();
-    else if (this.devices.awaitedMb() > 0 && this.devices.wayOut() === 'park') this.#suspend();
+    else if (this.#isAskedToPark && (await this.#mayBeSuspended()) && this.#isAskedToPark)
+      this.#suspend();
     const [order] = this.orders;
     if (order !== undefined && order.kind !== 'execute' && (await this.#obey(order)))
       if (this.orders[0] === order) this.orders.shift();
+  }
+
+  get #isAskedToPark(): boolean {
+    return this.devices.awaitedMb() > 0 && this.devices.wayOut() === 'park';
   }
 
   #describe(): void {
@@ -386,7 +446,7 @@ export class Kernel {
     const sizes = this.phase === 'idle' && { usedMb, cacheMb };
     this.devices.describe({
       ...sizes,
-      canPark: this.#site.driver !== 'old',
+      canPark: this.#site.driver !== 'old' && !this.#hasLostMemory,
       canRestart: !this.#person.isPinned,
     });
   }
@@ -419,7 +479,8 @@ export class Kernel {
     } else if (order.kind === 'park-execution') {
       const run = { execution: order.execution, ticket: order.ticket };
       await devices.read();
-      const canPark = site.driver !== 'old' && devices.roomToSuspendMb(this.#cell) !== undefined;
+      const canPark =
+        devices.roomToSuspendMb(this.#cell) !== undefined && (await this.#mayBeSuspended());
       if (canPark && this.phase === 'running' && process.gpu !== -1) this.#suspend();
       if (this.phase === 'suspended')
         site.post({ kind: 'execution-parked', ...run, usedMb: process.reservedMb });
@@ -468,17 +529,14 @@ export class Kernel {
   #checkRefusal(mb: number): void {
     const { machine, guard, kernels } = this.#site;
     const { gpus, processes } = guard.gpus.view([this.#gpu]);
-    // A context is created only once, so a neighbour can take its room after the agent's answer.
-    const isOvertaken = this.#hadContextRoom && this.#room === 'made';
     const isNearMiss =
       !this.asksForRoom && mb <= machine.shownFreeOn(this.#gpu) + this.#unforeseenMb();
     const isBlocked = this.#room === 'refused' && kernels.some((each) => !each.canLeave);
-    this.#isKnownLimit = isOvertaken || isNearMiss || isBlocked;
-    if (isOvertaken) return;
+    this.#isKnownLimit = isNearMiss || isBlocked;
     // Until a cell has ended, the host does not know the size of a context.
     if (!this.asksForRoom || (mb === CONTEXT_MB && gpus[0]!.contextMb === undefined)) return;
     const ownMb = this.process.mbOn(this.#gpu);
-    if (this.#site.driver === 'parks')
+    if (kernels.every((each) => each.survivesParking))
       assert.ok(ownMb + mb > machine.usableOn(this.#gpu), `${this.session} failed for a neighbour`);
     let freeMb = machine.freeOn(this.#gpu);
     for (const { session, process, canLeave } of kernels.filter(

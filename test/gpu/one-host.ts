@@ -5,7 +5,7 @@ import type { Test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { nvidiaGpus, parkingDriver } from '../../live/agent/gpu/nvidia.ts';
 import { driverVersion } from '../../live/doctor/features.ts';
-import type { ParkingStatus } from '../../live/wire/gpu-memory.ts';
+import { type ParkingStatus, STAND_IN_AWAITED } from '../../live/wire/gpu-memory.ts';
 import { startEngines } from '../live/container/engines.ts';
 import { type NotebookClient, textOf } from '../live/e2e/notebook-client.ts';
 import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
@@ -116,12 +116,20 @@ export class OneHost {
     return host;
   }
 
-  /** Waits until each host's trial of parking has a result, and returns that of the first. */
+  /** Waits until each host's trials have a result, and returns the first host's for parking. */
   untilTried(): Promise<ParkingStatus> {
-    return this.system.until('parking has been tried', async () => {
-      const all = (await this.system.status()).hosts.map(({ parking }) => parking);
-      return all.every((each) => each?.state === 'on' || each?.state === 'off') && all[0];
-    });
+    return this.system.until(
+      'parking has been tried',
+      async () => {
+        const { hosts } = await this.system.status();
+        const isOver = hosts.every(
+          ({ parking, whyNoRoom }) =>
+            (parking?.state === 'on' || parking?.state === 'off') && whyNoRoom !== STAND_IN_AWAITED,
+        );
+        return isOver && hosts[0]?.parking;
+      },
+      CELL_MS,
+    );
   }
 
   async notebook(gpus = 1): Promise<Notebook> {

@@ -223,7 +223,11 @@ onPretend(two, "a cell that wants one is told of 'cuda', and then of %gpus 2, on
     assert.match(await ann.failure(code), /one of the 2 GPUs of its host.*Write 'cuda'.*%gpus 2/);
     assert.not.match(await ann.failure(code), '%gpus');
     const bob = await lab.notebook();
-    assert.match(await bob.printed("tiny.step(); dict(device_map='auto');"), /the CPU.*%gpus 2/);
+    assert.not.match(await bob.printed("tiny.step(); dict(device_map='auto');"), '%gpus');
+    const offloaded = `import sys, torch, types
+sys.modules['accelerate'] = types.ModuleType('accelerate')
+model = torch.nn.Identity(); model.hf_device_map = {'first': 0, 'second': 'cpu'}`;
+    assert.match(await bob.printed(offloaded), /went to the CPU.*%gpus 2/);
   } finally {
     await lab.stop();
   }

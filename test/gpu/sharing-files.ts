@@ -22,8 +22,14 @@ export const TUTORIAL_FILE = 'gpu/tutorial.gpu';
 /** Its tensors are real too. */
 export const REPLAY_FILE = 'gpu/replay.gpu';
 
+/** It needs the part gpu-libraries. */
+export const FRAMEWORKS_FILE = 'gpu/frameworks.gpu';
+
 export const OTHER_FILES = readdirSync(join(PROJECT_ROOT, 'test'), { recursive: true })
   .map(String)
   .filter((path) => path.endsWith('.gpu.test.ts'))
   .map((path) => path.replace('.test.ts', ''))
-  .filter((name) => ![GATE_FILE, TUTORIAL_FILE, REPLAY_FILE, ...SHARING_FILES].includes(name));
+  .filter(
+    (name) =>
+      ![GATE_FILE, TUTORIAL_FILE, REPLAY_FILE, FRAMEWORKS_FILE, ...SHARING_FILES].includes(name),
+  );

@@ -92,6 +92,8 @@ function hostNote(host: HostStatus): string {
 
 function parkingText(parking: NonNullable<HostStatus['parking']>): string {
   if ('reason' in parking) return `parking is off: ${parking.reason}`;
+  if (parking.state === 'on' && parking.whyNoExportable)
+    return `parking works, except for JAX and PyTorch's expandable segments: ${parking.whyNoExportable}`;
   return {
     waiting: 'parking is off until a GPU has room for its trial',
     trying: 'parking is being tried',

@@ -12,6 +12,7 @@ import type { KernelDevices } from './kernel-devices.ts';
 import { GpuMeter } from './ledger/gpu-meter.ts';
 import { HostGpus } from './ledger/host-gpus.ts';
 import { makeRoom } from './ledger/make-room.ts';
+import { neighboursOf } from './ledger/neighbours.ts';
 import { SharedGpus } from './ledger/shared-gpus.ts';
 import { memoryLimitMb } from './memory-limit.ts';
 import { MemoryWatch } from './memory-watch.ts';
@@ -159,9 +160,11 @@ export class DeviceGuard {
         };
         return makeRoom(parts, kernel, allocation);
       },
+      neighbours: () => neighboursOf(gpus, this.#meter, kernel),
       awaitedMb: () => gpus.awaitedMb(kernel),
       endWait: (claim) => void gpus.endWait(kernel, claim),
       whyNoRoom: () => parking.whyNoRoom,
+      parksExportable: () => parking.whyNoExportable === undefined,
       isTryingParking: () => parking.status.state === 'trying',
       measureContext: (allocatorMb) => this.#meter.measureContext(kernel, allocatorMb),
       ranOutOfMemory: (hasLacked) => {
@@ -226,6 +229,7 @@ export class DeviceGuard {
       open:
         this.#access &&
         (async (pid, ids) => {
+          await parking.tryStandIn(ids);
           const isAlone = ids.some((id) => gpus.holders()[id] === kernel);
           // A restore is destroyed by too little memory, so it does not begin beside a trial.
           if (isAlone || gpus.keptBy(kernel)?.state === 'parked') await parking.clear(ids, isAlone);

@@ -1,6 +1,7 @@
 import type { MemoryClaim } from '../../../core/state/gpu.ts';
 import type { GpuWork, KeptGpus } from '../../../core/state/kept.ts';
 import type { ShownDevices } from '../kernel/cuda.ts';
+import type { Neighbours } from '../kernel/room/request.ts';
 import type { Outsider } from './ledger/gpu-meter.ts';
 import type { Allocation, Room } from './ledger/make-room.ts';
 import type { Asked, Described, Taken } from './ledger/records.ts';
@@ -64,6 +65,8 @@ export interface KernelDevices {
   partMb(gpu: number, share: number): number | undefined;
   /** See `makeRoom` in ledger/make-room.ts. */
   makeRoom(allocation: Allocation): Promise<Room>;
+  /** See `neighboursOf` in ledger/neighbours.ts. */
+  neighbours(): Promise<Neighbours>;
   /** The memory that the kernel's cell waits for in an allocation, or 0. */
   awaitedMb(): number;
   /** Lets a waiting allocation try again, with the claim that the scheduler has given its cell. */
@@ -112,6 +115,8 @@ export interface KernelDevices {
   restored(devices: readonly number[]): void;
   /** Reports a failed CUDA checkpoint, after which this host may stop parking. */
   checkpointFailed(what: 'parked' | 'restored'): void;
+  /** False if the host's trial has failed to restore mapped memory that could be exported. */
+  parksExportable(): boolean;
   /** Whether a trial is about to decide if this host parks processes. */
   isTryingParking(): boolean;
   /**
@@ -144,6 +149,7 @@ export type GpuLedger = Omit<
   KernelDevices,
   | 'read'
   | 'makeRoom'
+  | 'neighbours'
   | 'announce'
   | 'open'
   | 'withAccess'

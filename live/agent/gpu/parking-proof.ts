@@ -1,31 +1,38 @@
 import { backoffMs } from '../../../core/backoff.ts';
 import { inBackground } from '../../async/background.ts';
 import { isOverWithin } from '../../async/within.ts';
-import type { ParkingStatus } from '../../wire/gpu-memory.ts';
+import { type ParkingStatus, STAND_IN_AWAITED } from '../../wire/gpu-memory.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
 import type { GpuMeter } from './ledger/gpu-meter.ts';
 import type { HostGpus } from './ledger/host-gpus.ts';
 
+/** What a host tries before it relies on it: parking, and the stand-in for the driver's library. */
+export type Subject = 'stand-in' | 'parking';
+
 /**
- * What a trial has shown about parking on one model of GPU. `untried`: the trial did not get as far
- * as an answer. `failed` is tried again after a while, and `impossible` is not.
+ * What a trial has shown on one model of GPU. `untried`: the trial did not get as far as an answer.
+ * `failed` is tried again after a while, and `impossible` is not.
  */
 export type Verdict =
-  | { readonly is: 'passed'; readonly whyNoRoom?: string }
+  | { readonly is: 'passed'; readonly whyNoExportable?: string }
   | { readonly is: 'untried' | 'failed' | 'impossible'; readonly reason: string };
 
-/** Runs trials of parking, and stores their verdicts. No method rejects. */
+/** Runs trials, and stores their verdicts. No method rejects. */
 export interface ParkingTrials {
   /** The model of each GPU. */
   readonly models: readonly string[];
-  /** Why this host has no library with which allocations ask for room, once that is known. */
-  readonly missingLibrary: string | undefined;
   /** The verdict that is known without a trial, if any. */
-  recall(model: string): Promise<Verdict | undefined>;
+  recall(subject: Subject, model: string): Promise<Verdict | undefined>;
+  /** Forgets the verdict on parking. */
   forget(model: string): Promise<void>;
   /** Resolves once the trial's kernel has left the GPU. */
-  run(gpu: number, signal: AbortSignal): Promise<Verdict>;
+  run(
+    subject: Subject,
+    gpu: number,
+    signal: AbortSignal,
+    isStandInProven: boolean,
+  ): Promise<Verdict>;
 }
 
 interface ProofParts {
@@ -52,17 +59,30 @@ const MIN_SPARE_MB = 1_024;
 /** The pause after a trial without an answer. It doubles each time. */
 const RETRY_MS = 10_000;
 const MAX_RETRY_MS = 24 * 3_600_000;
+/** The longest that a host's first cells wait for the verdict on the stand-in. */
+const MAX_STAND_IN_WAIT_MS = 60_000;
 const WAITING: Verdict = { is: 'untried', reason: '' };
 
+interface Running {
+  readonly subject: Subject;
+  readonly gpu: number;
+  readonly stop: AbortController;
+  readonly ended: Promise<void>;
+}
+
 /**
- * Decides whether this host parks processes. It does so only after a throwaway kernel has survived
- * parking on each model of GPU, so that a faulty driver costs no user's work.
+ * Decides whether this host parks processes, and whether its kernels load the stand-in. It does
+ * either only after a trial on each model of GPU, so that a faulty driver costs no user's work.
  */
 export class ParkingProof {
   readonly #parts: ProofParts;
-  readonly #models = new Map<string, Model>();
+  /** By subject, in the order of the trials, and by model. */
+  readonly #models: Record<Subject, Map<string, Model>> = {
+    'stand-in': new Map(),
+    parking: new Map(),
+  };
   readonly #recalled: Promise<unknown>;
-  #running: { gpu: number; stop: AbortController; ended: Promise<void> } | undefined;
+  #running: Running | undefined;
   /** Kernels whose checkpoint has failed since the last successful restore on this host. */
   readonly #failedKernels = new Set<string>();
   #pausedUntil = 0;
@@ -70,15 +90,22 @@ export class ParkingProof {
 
   constructor(parts: ProofParts) {
     this.#parts = parts;
-    const { trials, limits } = parts;
-    const names = new Set(limits.parking === 1 ? trials?.models : []);
-    this.#recalled = Promise.all(
-      Array.from(names, async (name) => {
+    const { limits } = parts;
+    this.#recalled = Promise.all([
+      limits.askForRoom > 0 && this.#recall('stand-in'),
+      limits.parking === 1 && this.#recall('parking'),
+    ]);
+  }
+
+  #recall(subject: Subject): Promise<unknown> {
+    const { trials } = this.#parts;
+    return Promise.all(
+      Array.from(new Set(trials?.models), async (name) => {
         const model: Model = { verdict: WAITING, retryAt: Infinity, retries: 0 };
-        this.#models.set(name, model);
-        const known = await trials!.recall(name);
+        this.#models[subject].set(name, model);
+        const known = await trials!.recall(subject, name);
         if (known === undefined) model.retryAt = 0;
-        else this.#settle(name, known);
+        else this.#settle(subject, name, known);
       }),
     );
   }
@@ -92,29 +119,65 @@ export class ParkingProof {
       return { state: 'off', reason: 'the option parking is false, or the GPUs use host memory' };
     if (performance.now() < this.#pausedUntil)
       return { state: 'off', reason: 'the checkpoints of several kernels in a row have failed' };
-    for (const { verdict } of this.#models.values()) {
-      if (verdict.is === 'passed') continue;
-      if (this.#running && verdict.is === 'untried') return { state: 'trying' };
-      return verdict === WAITING ? { state: 'waiting' } : { state: 'off', reason: verdict.reason };
+    const verdict = this.#firstOpen('parking');
+    if (verdict === undefined) {
+      const { whyNoExportable } = this;
+      return { state: 'on', ...(whyNoExportable && { whyNoExportable }) };
     }
-    return { state: 'on' };
+    if (this.#running && verdict.is === 'untried') return { state: 'trying' };
+    return verdict === WAITING ? { state: 'waiting' } : { state: 'off', reason: verdict.reason };
+  }
+
+  /** Why processes with mapped memory that could be exported are not parked, if they are not. */
+  get whyNoExportable(): string | undefined {
+    for (const { verdict } of this.#models.parking.values())
+      if (verdict.is === 'passed' && verdict.whyNoExportable) return verdict.whyNoExportable;
+    return undefined;
   }
 
   /** Why this host's kernels cannot ask for room, if they cannot. */
   get whyNoRoom(): string | undefined {
-    if (this.#parts.trials?.missingLibrary) return this.#parts.trials.missingLibrary;
-    for (const { verdict } of this.#models.values())
-      if (verdict.is === 'passed' && verdict.whyNoRoom) return verdict.whyNoRoom;
+    const verdict = this.#firstOpen('stand-in');
+    return verdict === WAITING ? STAND_IN_AWAITED : verdict?.reason;
+  }
+
+  /** The first verdict that has not passed. */
+  #firstOpen(subject: Subject): Exclude<Verdict, { is: 'passed' }> | undefined {
+    for (const { verdict } of this.#models[subject].values())
+      if (verdict.is !== 'passed') return verdict;
     return undefined;
+  }
+
+  get #hasTrials(): boolean {
+    return this.#models.parking.size + this.#models['stand-in'].size > 0;
+  }
+
+  /**
+   * Resolves when the stand-in has been tried, or cannot be now. A process that starts CUDA without
+   * the stand-in never gets it, so a host's first cells wait for the verdict.
+   */
+  async tryStandIn(ids: readonly number[]): Promise<void> {
+    if (ids.length === 0 || this.#firstOpen('stand-in')?.is !== 'untried') return;
+    const giveUpAt = performance.now() + MAX_STAND_IN_WAIT_MS;
+    await isOverWithin(this.#recalled, MAX_STAND_IN_WAIT_MS);
+    for (;;) {
+      const gpu = ids.find((id) => this.#dueOn(id) === 'stand-in' && this.#hasRoom(id, 0));
+      if (gpu !== undefined && !this.#running) this.#begin(gpu);
+      this.poll();
+      const running = this.#running;
+      if (running?.subject !== 'stand-in') return;
+      if (!(await isOverWithin(running.ended, giveUpAt - performance.now()))) return;
+      if (this.#firstOpen('stand-in') !== WAITING) return;
+    }
   }
 
   /** Begins a trial that is due, on the emptiest GPU that no cell has to itself. */
   poll(): void {
     const { gpus, meter } = this.#parts;
-    if (!this.#models.size || this.#running) return;
+    if (!this.#hasTrials || this.#running) return;
     const [gpu] = gpus
       .holders()
-      .flatMap((holder, id) => (holder === undefined && this.#isDue(id) ? [id] : []))
+      .flatMap((holder, id) => (holder === undefined && this.#dueOn(id) ? [id] : []))
       .filter((id) => this.#hasRoom(id, gpus.leasing(id).length > 0 ? MIN_SPARE_MB : 0))
       .sort((a, b) => meter.freeMb(b) - meter.freeMb(a));
     if (gpu !== undefined) this.#begin(gpu);
@@ -125,10 +188,10 @@ export class ParkingProof {
    * `alone`, a trial that is due runs first: with a queue of jobs, it would never find a free GPU.
    */
   async clear(ids: readonly number[], alone: boolean): Promise<void> {
-    if (!this.#models.size) return;
+    if (!this.#hasTrials) return;
     const { gpuFreeMs } = this.#parts.limits;
     await isOverWithin(this.#recalled, gpuFreeMs);
-    const gpu = ids.find((id) => alone && this.#isDue(id) && this.#hasRoom(id, 0));
+    const gpu = ids.find((id) => alone && this.#dueOn(id) && this.#hasRoom(id, 0));
     if (gpu !== undefined && !this.#running) this.#begin(gpu);
     const running = this.#running;
     if (running && ids.includes(running.gpu) && !(await isOverWithin(running.ended, gpuFreeMs)))
@@ -154,9 +217,9 @@ export class ParkingProof {
    */
   failed(kernel: string, what: 'parked' | 'restored'): void {
     const { limits, log, trials } = this.#parts;
-    for (const [name, model] of this.#models) {
+    for (const [name, model] of this.#models.parking) {
       if (what !== 'restored' || model.verdict.is !== 'passed') continue;
-      this.#models.set(name, { verdict: WAITING, retryAt: 0, retries: 0 });
+      this.#models.parking.set(name, { verdict: WAITING, retryAt: 0, retries: 0 });
       void trials!.forget(name);
     }
     if (this.#failedKernels.add(kernel).size < limits.parkingFailures) return;
@@ -173,11 +236,16 @@ export class ParkingProof {
     if (this.#running) await this.giveWay([this.#running.gpu]);
   }
 
-  #isDue(gpu: number): boolean {
+  /** The trial that is due on this GPU, if any. */
+  #dueOn(gpu: number): Subject | undefined {
     const { gpus, trials } = this.#parts;
-    const { retryAt = Infinity } = this.#models.get(trials!.models[gpu]!) ?? {};
-    const isWell = !gpus.isDead(gpu) && !gpus.isUnwelcome(gpu);
-    return !this.#isClosed && isWell && performance.now() >= retryAt;
+    if (this.#isClosed || gpus.isDead(gpu) || gpus.isUnwelcome(gpu)) return undefined;
+    const modelOf = (subject: Subject) => this.#models[subject].get(trials!.models[gpu]!);
+    const isDue = (subject: Subject) =>
+      performance.now() >= (modelOf(subject)?.retryAt ?? Infinity);
+    if (isDue('stand-in')) return 'stand-in';
+    // Parking is tried as users' kernels will run, so the stand-in's first verdict comes before.
+    return modelOf('stand-in')?.verdict !== WAITING && isDue('parking') ? 'parking' : undefined;
   }
 
   #hasRoom(gpu: number, spareMb: number): boolean {
@@ -188,19 +256,22 @@ export class ParkingProof {
   #begin(gpu: number): void {
     const { trials, log, refresh } = this.#parts;
     const stop = new AbortController();
-    const ended = trials!.run(gpu, stop.signal).then((verdict) => {
+    const subject = this.#dueOn(gpu)!;
+    const isProven = this.#models['stand-in'].size > 0 && this.whyNoRoom === undefined;
+    const ended = trials!.run(subject, gpu, stop.signal, isProven).then((verdict) => {
       this.#running = undefined;
       if (this.#isClosed) return;
-      this.#settle(trials!.models[gpu]!, verdict);
+      this.#settle(subject, trials!.models[gpu]!, verdict);
       return refresh();
     });
-    this.#running = { gpu, stop, ended };
-    inBackground(log, 'the end of a trial of parking was not reported', ended);
+    this.#running = { subject, gpu, stop, ended };
+    inBackground(log, 'the end of a trial was not reported', ended);
   }
 
-  #settle(name: string, verdict: Verdict): void {
+  #settle(subject: Subject, name: string, verdict: Verdict): void {
     const { limits, log } = this.#parts;
-    const { verdict: before, retries: earlier } = this.#models.get(name)!;
+    const models = this.#models[subject];
+    const { verdict: before, retries: earlier } = models.get(name)!;
     const retries = before.is === verdict.is ? earlier : 0;
     const firstMs = {
       untried: RETRY_MS,
@@ -209,8 +280,9 @@ export class ParkingProof {
       impossible: undefined,
     }[verdict.is];
     const waitMs = firstMs === undefined ? Infinity : backoffMs(firstMs, retries, MAX_RETRY_MS);
-    this.#models.set(name, { verdict, retries: retries + 1, retryAt: performance.now() + waitMs });
-    if (verdict.is !== 'passed')
-      log.warn({ model: name, reason: verdict.reason }, 'parking is off');
+    models.set(name, { verdict, retries: retries + 1, retryAt: performance.now() + waitMs });
+    if (verdict.is === 'passed') return;
+    const feature = subject === 'parking' ? 'parking' : 'asking for room';
+    log.warn({ model: name, reason: verdict.reason }, `${feature} is off`);
   }
 }

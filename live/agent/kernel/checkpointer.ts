@@ -15,7 +15,8 @@ export async function runCheckpointer(
   limitMs: number,
 ): Promise<Record<string, unknown>> {
   const source = await helperSource('gpu.checkpointer');
-  const argument = JSON.stringify({ ...order, limit_ms: Math.ceil(limitMs) });
+  const modules = order.action === 'inspect' && { cgroups: await helperSource('cgroups') };
+  const argument = JSON.stringify({ ...order, ...modules, limit_ms: Math.ceil(limitMs) });
   try {
     const run = () => kernel.runBeside([python, '-I', '-S', '-c', source, argument], limitMs);
     const running = kernel.aroundCheckpoint?.(order.action, run) ?? run();

@@ -116,7 +116,7 @@ export interface KernelCuda {
    * ''. `heldMb` is the driver's figure for all its processes, which must fit into free host
    * memory.
    */
-  measure(heldMb?: number): Promise<Size>;
+  measure(heldMb?: number, parksExportable?: boolean): Promise<Size>;
 }
 
 /**
@@ -150,7 +150,10 @@ type Ask = (
 ) => Promise<Answer>;
 
 /** An order for gpu/checkpointer.py of the helper: a function's name, and its arguments. */
-export type CheckpointOrder = { action: 'check' | 'park' | 'restore' } & Record<string, unknown>;
+export type CheckpointOrder = { action: 'check' | 'inspect' | 'park' | 'restore' } & Record<
+  string,
+  unknown
+>;
 
 export interface CudaDependencies {
   readonly ask: Ask;
@@ -159,6 +162,8 @@ export interface CudaDependencies {
   runningCell(): { hasGpus: boolean } | undefined;
   /** Whether the process computes or waits for a core, which explains a late answer. */
   isRunnable(): boolean;
+  /** Whether an allocation waits for room, which it may do with Python's GIL. */
+  isWaitingForRoom(): boolean;
 }
 
 /**
@@ -187,6 +192,9 @@ export class HelperCuda implements KernelCuda {
   readonly #deps: CudaDependencies;
   #facts = UNTRIED;
   #tree: ParkedTree | undefined;
+  /** The helper's `identity()`, with which the checkpointer finds the kernel's processes. */
+  #identity: Answer = {};
+  #lastMeasure = { heldMb: 0, parksExportable: true };
 
   constructor(deps: CudaDependencies) {
     this.#ask = deps.ask;
@@ -195,6 +203,10 @@ export class HelperCuda implements KernelCuda {
 
   get facts(): CudaFacts {
     return this.#facts;
+  }
+
+  identify(identity: unknown): void {
+    this.#identity = { ...(identity as Answer | undefined) };
   }
 
   /**
@@ -285,10 +297,7 @@ export class HelperCuda implements KernelCuda {
   async park(limitMs: number, isBesideCell = false): Promise<ParkAnswer> {
     if (this.#tree !== undefined) return this.#parkLatecomers(this.#tree, limitMs);
     const isInCell = this.#deps.runningCell()?.hasGpus === true;
-    const plan =
-      isInCell || isBesideCell
-        ? await this.#askBriefly('park', { isInCell, isBesideCell }, limitMs)
-        : await this.#ask('control', 'nbos_park_request', { isInCell }, limitMs);
+    const plan = await this.#planParking(isInCell, isBesideCell, limitMs);
     if (plan === undefined) {
       const reason = 'the cell keeps the interpreter for itself';
       // The helper will still handle the request, and must not take itself for parked then.
@@ -299,6 +308,17 @@ export class HelperCuda implements KernelCuda {
     const answer = isReady ? await this.#checkpoint(plan, isInCell, limitMs) : answerOf(plan);
     if (answer.state === 'refused') this.#facts = { ...this.#facts, canPark: false };
     return answer;
+  }
+
+  async #planParking(
+    isInCell: boolean,
+    isBesideCell: boolean,
+    limitMs: number,
+  ): Promise<Answer | undefined> {
+    if (isInCell)
+      return this.#unlessWaiting(this.#askBriefly('park', { isInCell, isBesideCell }, limitMs));
+    if (isBesideCell) return this.#askBriefly('park', { isInCell, isBesideCell }, limitMs);
+    return this.#ask('control', 'nbos_park_request', { isInCell }, limitMs);
   }
 
   /**
@@ -333,7 +353,8 @@ export class HelperCuda implements KernelCuda {
     if (answer.state === 'done') this.#tree = { python, isInCell, roots, parked, stopped };
     else if (answer.state === 'refused') {
       const refusal = { isInCell, refusal: answer.reason, mayBeDamaged };
-      await this.#askBriefly('unparked', refusal, limitMs);
+      const isSilent = this.#deps.isWaitingForRoom();
+      await this.#askBriefly('unparked', refusal, isSilent ? LEND_MS : limitMs);
     }
     return Array.isArray(parked) && parked.length === 0 ? { ...answer, isEmpty: true } : answer;
   }
@@ -359,8 +380,11 @@ export class HelperCuda implements KernelCuda {
     return answer;
   }
 
-  async measure(heldMb = 0): Promise<Size> {
-    const answer = await this.#ask('control', 'nbos_measure_request', { heldMb }, MEASURE_MS);
+  async measure(heldMb = 0, parksExportable = true): Promise<Size> {
+    this.#lastMeasure = { heldMb, parksExportable };
+    const answer = await this.#unlessWaiting(
+      this.#ask('control', 'nbos_measure_request', this.#lastMeasure, MEASURE_MS),
+    );
     const usedMb = isCount(answer['usedMb']) ? (answer['usedMb'] as number) : 0;
     let { reason } = answerOf(answer);
     const python = answer['checkWith'];
@@ -373,6 +397,30 @@ export class HelperCuda implements KernelCuda {
       unsaved = UNSAVED.find((each) => each === answer['unsaved']) ?? unsaved;
     this.#facts = { ...this.#facts, usedMb, unsaved, canPark: reason === '' };
     return { usedMb, reason, ...(answer['isInCallback'] === true && { isInCallback: true }) };
+  }
+
+  /**
+   * The helper's answer about parking, or the checkpointer's if a cell's allocation waits with the
+   * GIL. The allocation must keep the GIL: it holds the lock of PyTorch's allocator, on which another
+   * thread could then block with the GIL.
+   */
+  async #unlessWaiting<Asked>(asked: Promise<Asked>): Promise<Asked | Answer> {
+    asked.catch(() => undefined);
+    while (!(await isOverWithin(asked, LEND_MS))) {
+      if (!this.#deps.isWaitingForRoom() || !this.#deps.runningCell()?.hasGpus) continue;
+      const { python, pid, mark } = this.#identity;
+      const { heldMb, parksExportable } = this.#lastMeasure;
+      const order = { pid, mark, held_mb: heldMb, parks_exportable: parksExportable };
+      const told = await this.#deps.checkpoint(
+        String(python),
+        { action: 'inspect', ...order },
+        CHECK_MS,
+      );
+      // An inspection that has failed has changed nothing, so the process is not damaged.
+      const state = told['state'] === 'done' ? 'done' : 'refused';
+      return { ...told, state, python, known: [], usedMb: heldMb };
+    }
+    return asked;
   }
 
   /** Sends the Python helper a request. Undefined on timeout; the helper still handles it later. */

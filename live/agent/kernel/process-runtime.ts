@@ -34,7 +34,7 @@ import { notifyLoaded } from './loaded-ahead.ts';
 import type { KernelPlace, Log, StartedProcess } from './place.ts';
 import { removeTree } from './remove-tree.ts';
 import { RoomChannel } from './room/channel.ts';
-import type { MakeGpuRoom } from './room/request.ts';
+import type { GpuRoom } from './room/request.ts';
 import type {
   ApplyResult,
   CellResult,
@@ -107,6 +107,8 @@ export class ProcessRuntime implements KernelRuntime {
   #taken: BareKernel | undefined;
   #exchange: StateExchange | undefined;
   #gpuRoom: Promise<RoomChannel | undefined> | undefined;
+  /** The value of `#gpuRoom`, once it is open. */
+  #openRoom: RoomChannel | undefined;
   #state: KernelRuntime['state'] = 'starting';
   #running: Running | undefined;
   #helper = false;
@@ -121,6 +123,7 @@ export class ProcessRuntime implements KernelRuntime {
     checkpoint: (...order) => runCheckpointer(this.#kernel!.process!, ...order),
     runningCell: () => this.#running,
     isRunnable: () => hasRunnableThread(this.pid),
+    isWaitingForRoom: () => this.#openRoom?.isWaiting === true,
   });
   /** Number of the latest pause in which the helper was asked to collect. */
   #pauses = 0;
@@ -233,6 +236,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   async preload(request: ImportRequest): Promise<boolean> {
     const kernel = this.#usable('import');
+    this.#openRoom?.offerLibrary();
     if (!this.#helper) return false;
     const asked = kernel.ask('shell', 'nbos_preload_request', request, MAX_PRELOAD_MS);
     this.#preloading = asked.then(({ isDone }) => isDone === true);
@@ -281,6 +285,7 @@ export class ProcessRuntime implements KernelRuntime {
     await this.#exchange?.folders.remove();
     this.#kernel = undefined;
     this.#gpuRoom = undefined;
+    this.#openRoom = undefined;
     if (!this.#stopping) this.#state = 'starting';
   }
 
@@ -322,12 +327,17 @@ export class ProcessRuntime implements KernelRuntime {
     const folders = await kernel.process!.folders(blobs);
     const meta = latestMeta?.() ?? this.#options.meta;
     this.#exchange = new StateExchange(folders, blobs, this.#limits.recordBytes);
-    // Look the handler up for each request, because `handOver` replaces it.
-    const makeRoom: MakeGpuRoom = (request) => this.#options.events.allocationFailed!(request);
-    if (this.#options.events.allocationFailed && !this.#stopping)
-      this.#gpuRoom = RoomChannel.open(folders, makeRoom, this.#host.log);
+    // Look the handlers up for each request, because `handOver` replaces them.
+    const room: GpuRoom = {
+      isProven: () => this.#options.events.gpuRoom!.isProven(),
+      make: (request) => this.#options.events.gpuRoom!.make(request),
+      neighbours: () => this.#options.events.gpuRoom!.neighbours(),
+    };
+    if (this.#options.events.gpuRoom && !this.#stopping)
+      this.#gpuRoom = RoomChannel.open(folders, room, this.#host.log);
+    this.#openRoom = await this.#gpuRoom;
     const content = {
-      gpuRoom: (await this.#gpuRoom)?.path,
+      gpuRoom: this.#openRoom?.path,
       hostGpus: meta.sessionType === JOB_SESSION ? 0 : this.#options.hostGpus,
       key: meta.stateKey,
       directory: (folders.inside ?? folders).home,
@@ -351,6 +361,7 @@ export class ProcessRuntime implements KernelRuntime {
     const answer = await kernel.ask('shell', 'nbos_setup_request', content, this.#limits.answerMs);
     this.#helper = answer['status'] === 'ok';
     this.#skipsAnnouncement = answer['skipsAnnouncement'] === true;
+    this.#cuda.identify(answer['identity']);
     if (this.#helper) return;
     this.#setUpError = `${String(answer['ename'])}: ${String(answer['evalue'])}`;
     this.#host.log.warn({ kernel: meta.kernel, error: this.#setUpError }, 'helper set-up failed');
@@ -358,6 +369,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   async run(cell: CellRun): Promise<CellResult> {
     const kernel = this.#usable('run a cell');
+    this.#openRoom?.offerLibrary();
     // Run every cell on the main shell, because the Python helper records no changes of cells in
     // subshells. Cells run one at a time anyway.
     const header = forMainShell(bytesOf(cell.request.header));
@@ -504,6 +516,7 @@ export class ProcessRuntime implements KernelRuntime {
 
   async apply(state: StateUpdate): Promise<ApplyResult> {
     const kernel = this.#usable('take state');
+    this.#openRoom?.offerLibrary();
     if (!this.#helper) {
       const message = `this host's process cannot load variables: ${this.helperError}`;
       return { failed: state.units.map(({ id, names }) => ({ unit: id, names, message })) };

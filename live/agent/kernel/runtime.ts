@@ -4,7 +4,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import type { Delta, KernelMeta, SubmitEntry, Unit } from '../../log/entries.ts';
 import type { ProcessFacts } from '../../wire/process-facts.ts';
 import type { KernelCuda, ShownDevices } from './cuda.ts';
-import type { MakeGpuRoom } from './room/request.ts';
+import type { GpuRoom } from './room/request.ts';
 import type { ProcessAddress } from './tree/tree.ts';
 import type { KernelUser } from './user-place.ts';
 import type { UserGroups } from './users/user-groups.ts';
@@ -132,8 +132,8 @@ export interface KernelEvents {
   /** Receives changes during a cell: a save by the user, or newly imported modules. */
   saved(delta: Delta): void;
   died(exit: string, isOutOfMemory?: boolean): void;
-  /** Resolves true once there is room for a GPU allocation. Without it, the process never asks. */
-  allocationFailed?: MakeGpuRoom;
+  /** Answers the process's requests for GPU memory. Without it, the process never asks. */
+  gpuRoom?: GpuRoom;
 }
 
 /** Settings for creating the KernelRuntime of one kernel process. */

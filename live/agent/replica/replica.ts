@@ -40,7 +40,8 @@ import type {
 } from '../../wire/messages.ts';
 import { checkAll } from '../blobs/checked.ts';
 import { DeviceGuard } from '../gpu/device-guard.ts';
-import type { KernelRuntime, PortBridge } from '../kernel/runtime.ts';
+import type { GpuRoom } from '../kernel/room/request.ts';
+import type { KernelEvents, KernelRuntime, PortBridge } from '../kernel/runtime.ts';
 import type { ForwardAnswer, Replica } from '../ports.ts';
 import { Group } from '../raft/group.ts';
 import type { FoundGroup } from '../raft/identity.ts';
@@ -248,13 +249,7 @@ export class KernelReplica implements Replica, GroupMachine {
           table.log.meta ?? this.#meta,
           niced && !this.#isExecutor,
           first,
-          {
-            ...events,
-            ...(this.#options.limits.askForRoom > 0 &&
-              this.#options.devices.open && {
-                allocationFailed: (request) => this.#supervisor.makeRoom(request),
-              }),
-          },
+          { ...events, ...this.#gpuRoom((request) => this.#supervisor.makeRoom(request)) },
           { inherited: this.#takeAhead(first) },
         ),
       notify: (event) => this.#hear(event),
@@ -324,16 +319,23 @@ export class KernelReplica implements Replica, GroupMachine {
     return keptWarning(this.#log, name, this.#verifier.problem);
   }
 
+  /** The handlers with which a process asks for GPU memory, on a host where it may. */
+  #gpuRoom(make: GpuRoom['make']): Pick<KernelEvents, 'gpuRoom'> {
+    const { limits, devices } = this.#options;
+    if (limits.askForRoom === 0 || devices.open === undefined) return {};
+    const isProven = (): boolean => devices.whyNoRoom() === undefined;
+    return { gpuRoom: { isProven, make, neighbours: () => devices.neighbours() } };
+  }
+
   /** Creates a runtime that clients do not hear until it is handed over. */
   #makeAhead(niced: boolean, inherited?: KernelRuntime): KernelRuntime {
-    const { makeRuntime, limits, devices } = this.#options;
+    const { makeRuntime } = this.#options;
     const ignore = (): void => undefined;
-    const asksForRoom = limits.askForRoom > 0 && devices.open;
     const events = {
       message: ignore,
       saved: ignore,
       died: ignore,
-      ...(asksForRoom && { allocationFailed: async () => false }),
+      ...this.#gpuRoom(async () => false),
     };
     return makeRuntime(this.#log.meta!, niced, false, events, { isAhead: true, inherited });
   }

@@ -111,7 +111,7 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
 async function measure({ process: { cards }, devices }: TaskParts): Promise<Size | undefined> {
   if (cards === undefined) return { usedMb: 0, reason: NO_HELPER };
   const driverMb = await devices.measureMb();
-  const size = await cards.measure(driverMb).catch(() => undefined);
+  const size = await cards.measure(driverMb, devices.parksExportable()).catch(() => undefined);
   return size && { ...size, usedMb: Math.max(size.usedMb, driverMb) };
 }
 

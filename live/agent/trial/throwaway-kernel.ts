@@ -43,9 +43,10 @@ export async function runTrialCell(
   devices: readonly number[],
   statement: string,
 ): Promise<string> {
-  const source = `${await helperSource('gpu.trial')}\n${statement}`;
+  const source = await helperSource('gpu.trial');
   // The functions stay out of the kernel's variables, which the helper would record.
-  const code = `exec(${JSON.stringify(source)}, {'__name__': 'trial', 'variables': globals()})`;
+  const names = `{'__name__': 'trial', 'variables': globals(), 'source': ${JSON.stringify(source)}}`;
+  const code = `exec(${JSON.stringify(`${source}\n${statement}`)}, ${names})`;
   const header = newHeader('execute_request', 'trial');
   const request = {
     v: 1,

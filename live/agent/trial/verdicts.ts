@@ -6,11 +6,17 @@ import { writeWhole } from '../../files/write-whole.ts';
 export const VERDICTS_FORMAT = 1;
 const FILE = 'parking-trials.json';
 
+/** The list in the file for each trial. `exportable` is the second half of the trial of parking. */
+const LISTS = { parking: 'verdicts', exportable: 'exportable', 'stand-in': 'standIn' } as const;
+export type TrialKind = keyof typeof LISTS;
+
 /** What a verdict holds for. A change of any of these needs a new trial. */
 export interface TrialSetting {
   readonly driver: string;
   readonly model: string;
   readonly kernels: 'processes' | 'containers';
+  /** the hash of the stand-in for the driver's library, in its own trial */
+  readonly library?: string;
 }
 
 /** `trying` is written before the driver is asked to park, and stays if the host hangs then. */
@@ -34,11 +40,15 @@ export function hasFailed({ state, at }: StoredVerdict): boolean {
  * The verdicts in a host's directory. A missing or damaged file has none, so the trial is repeated.
  * @throws NbosError format-version
  */
-export async function readVerdicts(folder: string): Promise<StoredVerdict[]> {
+export async function readVerdicts(
+  folder: string,
+  kind: TrialKind = 'parking',
+): Promise<StoredVerdict[]> {
   const path = join(folder, FILE);
   const text = await readFile(path, 'utf8').catch(() => '');
-  const stored = parseStored(path, text, VERDICTS_FORMAT) as { verdicts?: unknown } | undefined;
-  return Array.isArray(stored?.verdicts) ? stored.verdicts.filter((each) => each?.state) : [];
+  const stored = parseStored(path, text, VERDICTS_FORMAT) as Record<string, unknown> | undefined;
+  const list = stored?.[LISTS[kind]];
+  return Array.isArray(list) ? list.filter((each) => each?.state) : [];
 }
 
 export function isFor(verdict: StoredVerdict, { driver, model, kernels }: TrialSetting): boolean {
@@ -50,15 +60,21 @@ export async function writeVerdict(
   folder: string,
   setting: TrialSetting,
   outcome?: Pick<StoredVerdict, 'state' | 'reason'>,
+  kind: TrialKind = 'parking',
 ): Promise<void> {
-  const verdicts = (await readVerdicts(folder)).filter((each) => !isFor(each, setting));
+  const stored: Record<string, StoredVerdict[]> = {};
+  for (const [each, name] of Object.entries(LISTS))
+    stored[name] = await readVerdicts(folder, each as TrialKind);
+  const verdicts = stored[LISTS[kind]]!.filter((each) => !isFor(each, setting));
   if (outcome !== undefined) verdicts.push({ ...setting, ...outcome, at: Date.now() });
-  await writeWhole(join(folder, FILE), `${JSON.stringify({ v: VERDICTS_FORMAT, verdicts })}\n`);
+  const content = { v: VERDICTS_FORMAT, ...stored, [LISTS[kind]]: verdicts };
+  await writeWhole(join(folder, FILE), `${JSON.stringify(content)}\n`);
 }
 
 /** The verdicts of all hosts of a data directory. */
-export async function verdictsOfSite(data: string): Promise<StoredVerdict[]> {
-  return (await Promise.all((await hostFolders(data)).map(readVerdicts))).flat();
+export async function verdictsOfSite(data: string, kind?: TrialKind): Promise<StoredVerdict[]> {
+  const folders = await hostFolders(data);
+  return (await Promise.all(folders.map((each) => readVerdicts(each, kind)))).flat();
 }
 
 /** Makes the hosts of a data directory repeat their trials when they next start. */

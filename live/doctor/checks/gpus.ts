@@ -72,7 +72,7 @@ export const GPU_FEATURES: Check = {
     const access = new HostGpuAccess(inventory, pino({ level: 'silent' }), { contained, nvidia });
     const told = [
       await parkingTold(data, { nvidia, hasContainers: contained }),
-      await roomTold(),
+      await roomTold(data, nvidia),
       leasesTold(access.reason, contained),
     ];
     if (!access.seesForeignProcesses)

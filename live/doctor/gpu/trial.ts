@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { type Gpu, helperSource, type NvidiaPlaces } from '../../agent/index.ts';
 import type { AdminClient } from '../../client/admin-client.ts';
-import type { ParkingStatus } from '../../wire/gpu-memory.ts';
+import { type ParkingStatus, STAND_IN_AWAITED } from '../../wire/gpu-memory.ts';
 import type { Evidence, Exchange, StepRecord } from './evidence.ts';
 import { Notebook } from './notebook.ts';
 
@@ -141,12 +141,13 @@ export class Trial {
     return system;
   }
 
-  /** Waits for the result of the private host's first trial of parking. */
+  /** Waits for the private host's first trials, and returns the result for parking. */
   async parking(): Promise<ParkingStatus> {
     const { client } = await this.system();
     for (;;) {
-      const parking = (await client.status()).hosts[0]?.parking;
-      if (parking && parking.state !== 'trying' && parking.state !== 'waiting') return parking;
+      const { parking, whyNoRoom } = (await client.status()).hosts[0] ?? {};
+      const isOpen = parking?.state === 'trying' || parking?.state === 'waiting';
+      if (parking && !isOpen && whyNoRoom !== STAND_IN_AWAITED) return parking;
       await sleep(POLL_MS, undefined, { signal: this.#step.over });
     }
   }

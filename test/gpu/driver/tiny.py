@@ -18,18 +18,18 @@ def check(code: int) -> None:
 
 
 def load(mb: int) -> int:
-    pointer = ctypes.c_uint64()
-    check(driver().cuMemAlloc_v2(ctypes.byref(pointer), ctypes.c_size_t(mb << 20)))
+    """Allocates by a call that NotebookOS does not wrap, and so cannot wait for room."""
+    pointer, pitch = ctypes.c_uint64(), ctypes.c_size_t()
+    size = ctypes.c_size_t(1 << 20), ctypes.c_size_t(mb)
+    check(driver().cuMemAllocPitch_v2(ctypes.byref(pointer), ctypes.byref(pitch), *size, 4))
     return pointer.value
 
 
-def malloc(mb: int) -> None:
-    """Allocates as PyTorch does: through the CUDA runtime, and once more after a failure."""
-    driver()
-    ctypes.CDLL('libcudart.so.13', ctypes.RTLD_GLOBAL)
-    arguments = ctypes.byref(ctypes.c_void_p()), ctypes.c_size_t(mb << 20)
-    allocate = ctypes.CDLL(None).cudaMalloc
-    check(allocate(*arguments) and allocate(*arguments))
+def malloc(mb: int) -> int:
+    """Allocates as most libraries do."""
+    pointer = ctypes.c_uint64()
+    check(driver().cuMemAlloc_v2(ctypes.byref(pointer), ctypes.c_size_t(mb << 20)))
+    return pointer.value
 
 
 def free(pointer: int) -> None:

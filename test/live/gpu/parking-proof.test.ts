@@ -9,33 +9,39 @@ import * as assert from 'uvu/assert';
 import type { GpuAccess } from '../../../live/agent/gpu/access.ts';
 import { DeviceGuard } from '../../../live/agent/gpu/device-guard.ts';
 import type { ParkingTrials, Verdict } from '../../../live/agent/gpu/parking-proof.ts';
-import type { KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
+import { roomLibrary } from '../../../live/agent/kernel/room/library.ts';
+import type { KernelEvents, KernelRuntime } from '../../../live/agent/kernel/runtime.ts';
 import { HostTrials } from '../../../live/agent/trial/trials.ts';
+import { NEVER_ENDED } from '../../../live/agent/trial/verdicts.ts';
+import { STAND_IN_AWAITED } from '../../../live/wire/gpu-memory.ts';
 import { Machine } from '../../gpu-days/machine.ts';
+import { testWithPart } from '../../skip.ts';
 import { scratchFolder } from '../../traces/scratch.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 
 const log = pino({ level: 'silent' });
+const library = await roomLibrary();
+const NO_LIBRARY = 'failure' in library ? library.failure : '';
 const WHOLE = { shared: false, vramMb: 0 };
 const SHARED = { shared: true, vramMb: 0, claim: { needMb: 0, spareMb: 0 } };
 const HOUR_MS = 3_600_000;
 
 /** A host whose trials take `trialMs`, and end with the next of `verdicts`. */
-async function host(models: string[], verdicts: Verdict[], trialMs = 2_000) {
+async function host(models: string[], verdicts: Verdict[], trialMs = 2_000, triesStandIn = false) {
   const tried: number[] = [];
   const trials: ParkingTrials = {
     models,
-    missingLibrary: undefined,
-    recall: async () => undefined,
+    recall: async (subject) =>
+      subject === 'stand-in' && !triesStandIn ? { is: 'passed' } : undefined,
     forget: async () => undefined,
-    run: (gpu, signal) => {
+    run: (_subject, gpu, signal) => {
       tried.push(gpu);
       const cancelled = once(signal, 'abort').then((): Verdict => ({ is: 'untried', reason: '' }));
       return Promise.race([cancelled, sleep(trialMs).then(() => verdicts.shift()!)]);
     },
   };
   const machine = new Machine(models.map(() => 8_192));
-  const guard = new DeviceGuard(models.length, machine, log, {}, undefined, trials);
+  const guard = new DeviceGuard(models.length, machine, log, { askForRoom: 1 }, undefined, trials);
   const ann = guard.devicesOf('ann');
   await ann.read();
   /** Sends heartbeats for a while, and returns the state of parking. */
@@ -111,25 +117,43 @@ test('on a host that always has a job, the trial runs just before one, and never
     }
   }));
 
+test("a host's first cell waits for the trial of the stand-in, and parking is tried after it", () =>
+  inVirtualTime(async () => {
+    for (const [verdict, whyNoRoom] of [
+      [{ is: 'passed' }, undefined],
+      [{ is: 'failed', reason: 'it crashed' }, 'it crashed'],
+    ] as const) {
+      const { ann, after } = await host(['A'], [verdict, { is: 'passed' }], 20_000, true);
+      assert.is(ann.whyNoRoom(), STAND_IN_AWAITED);
+      ann.take(1, [0], SHARED);
+      await ann.open!(1, [0]);
+      assert.is(ann.whyNoRoom(), whyNoRoom);
+      assert.is(await after(25_000), 'on');
+    }
+  }));
+
 /** The trials of an agent that starts on `folder`. The driver's `park` is given. */
 function trialsOn(
   folder: string,
   park: () => Promise<object>,
   driver = '580.1',
   isContained = false,
+  errorOf = (_statement: string): string => '',
 ) {
   const access: GpuAccess = Object.assign(new Machine([8_192]), {
     isContained,
     driverVersion: async () => driver,
   });
-  const makeRuntime = (_: unknown, events: { allocationFailed?: unknown }) =>
+  const makeRuntime = (_: unknown, { gpuRoom }: KernelEvents) =>
     ({
       pid: 1,
       start: async () => undefined,
       stop: async () => undefined,
-      run: async () => {
-        (events.allocationFailed as () => void)();
-        return { reply: { content: Buffer.from('{"status": "ok"}') } };
+      run: async ({ request }: { request: { content: string } }) => {
+        await gpuRoom!.make({ mb: 1, signal: new AbortController().signal });
+        const evalue = errorOf(/in_child\(source, '\w+', \w+\)/.exec(request.content)?.[0] ?? '');
+        const reply = { status: evalue === '' ? 'ok' : 'error', evalue };
+        return { reply: { content: Buffer.from(JSON.stringify(reply)) } };
       },
       cards: {
         measure: async () => ({ reason: '' }),
@@ -146,29 +170,72 @@ test('a verdict holds for one driver, model and kind of kernel, and a hang is re
   const { signal } = new AbortController();
   let afterHang: Verdict | undefined;
   const works = async (): Promise<object> => {
-    afterHang = await trialsOn(folder, works).recall('A');
+    afterHang ??= await trialsOn(folder, works).recall('parking', 'A');
     return { state: 'done' };
   };
-  assert.equal(await trialsOn(folder, works).run(0, signal), { is: 'passed' });
+  assert.equal(await trialsOn(folder, works).run('parking', 0, signal), { is: 'passed' });
   assert.is(afterHang?.is, 'impossible');
-  assert.equal(await trialsOn(folder, works).recall('A'), { is: 'passed' });
-  assert.is(await trialsOn(folder, works).recall('B'), undefined);
-  assert.is(await trialsOn(folder, works, '580.2').recall('A'), undefined);
-  assert.is(await trialsOn(folder, works, '580.1', true).recall('A'), undefined);
-  assert.is((await trialsOn(folder, works, '550.1').recall('A'))?.is, 'impossible');
+  assert.equal(await trialsOn(folder, works).recall('parking', 'A'), { is: 'passed' });
+  assert.is(await trialsOn(folder, works).recall('parking', 'B'), undefined);
+  assert.is(await trialsOn(folder, works, '580.2').recall('parking', 'A'), undefined);
+  assert.is(await trialsOn(folder, works, '580.1', true).recall('parking', 'A'), undefined);
+  assert.is((await trialsOn(folder, works, '550.1').recall('parking', 'A'))?.is, 'impossible');
 
   const refuses = async () => ({ state: 'refused', reason: 'CUDA error 999' });
-  await trialsOn(folder, refuses, '600.1').run(0, signal);
+  await trialsOn(folder, refuses, '600.1').run('parking', 0, signal);
   const failed = { is: 'failed', reason: 'its trial failed: CUDA error 999' };
-  assert.equal(await trialsOn(folder, works, '600.1').recall('A'), failed);
+  assert.equal(await trialsOn(folder, works, '600.1').recall('parking', 'A'), failed);
 });
 
 test('a trial that is ended for a user leaves no verdict', async () => {
   const folder = mkdtempSync(join(scratchFolder(), 'host-'));
   const stop = new AbortController();
   const trials = trialsOn(folder, () => new Promise(() => stop.abort()));
-  assert.is((await trials.run(0, stop.signal)).is, 'untried');
-  assert.is(await trials.recall('A'), undefined);
+  assert.is((await trials.run('parking', 0, stop.signal)).is, 'untried');
+  assert.is(await trials.recall('parking', 'A'), undefined);
 });
+
+test('if only exportable memory fails or hangs, other processes are still parked', async () => {
+  const folder = mkdtempSync(join(scratchFolder(), 'host-'));
+  let parkings = 0;
+  let afterHang: Verdict | undefined;
+  const park = async (): Promise<object> => {
+    if (++parkings === 1) return { state: 'done' };
+    afterHang = await trialsOn(folder, park).recall('parking', 'A');
+    return { state: 'refused', reason: 'CUDA error 801' };
+  };
+  const verdict = { is: 'passed', whyNoExportable: 'its trial failed: CUDA error 801' };
+  assert.equal(
+    await trialsOn(folder, park).run('parking', 0, new AbortController().signal),
+    verdict,
+  );
+  assert.equal(await trialsOn(folder, park).recall('parking', 'A'), verdict);
+  assert.equal(afterHang, { is: 'passed', whyNoExportable: NEVER_ENDED });
+});
+
+testWithPart(
+  test,
+  NO_LIBRARY,
+  'the stand-in is blamed only for what works without it',
+  async () => {
+    for (const [failing, expected] of [
+      [/nothing/, 'passed'],
+      [/torch/, 'passed'],
+      [/torch', True/, 'failed'],
+      [/driver', True/, 'failed'],
+      [/driver/, 'untried'],
+    ] as const) {
+      const folder = mkdtempSync(join(scratchFolder(), 'host-'));
+      const errorOf = (statement: string): string => (failing.test(statement) ? 'crash' : '');
+      const trials = trialsOn(folder, async () => ({}), '550.1', false, errorOf);
+      assert.is(
+        (await trials.run('stand-in', 0, new AbortController().signal)).is,
+        expected,
+        `${failing}`,
+      );
+      assert.is((await trials.recall('stand-in', 'A'))?.is ?? 'untried', expected);
+    }
+  },
+);
 
 test.run();

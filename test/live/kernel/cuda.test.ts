@@ -21,6 +21,7 @@ class SavingProcess {
     checkpoint: async () => ({ state: 'done', parked: [1] }),
     runningCell: () => undefined,
     isRunnable: () => false,
+    isWaitingForRoom: () => false,
   });
 
   async save() {
@@ -74,6 +75,7 @@ for (const isRunnable of [true, false])
       checkpoint: async () => ({ state: 'done', parked: [1] }),
       runningCell: () => undefined,
       isRunnable: () => isRunnable,
+      isWaitingForRoom: () => false,
     });
     await cuda.park(1_000);
     assert.is((await cuda.needs('!ls', true)).gpus, isRunnable ? 0 : 1);

@@ -65,7 +65,7 @@ export class FakePython implements KernelRuntime {
   constructor(deps: FakePythonDependencies, events: KernelEvents) {
     this.#deps = deps;
     this.#events = events;
-    this.canAskForRoom = events.allocationFailed !== undefined;
+    this.canAskForRoom = events.gpuRoom !== undefined;
   }
 
   async start(): Promise<void> {

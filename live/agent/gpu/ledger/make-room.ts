@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isWorthQueuing } from '../../../../core/allocation/handover.ts';
 import { contextMbOf, roomMb, SHORT_CELL_MS, UNUSABLE_MB } from '../../../../core/gpus/booking.ts';
-import { isShareable } from '../../../../core/state/gpu.ts';
 import type { RoomRequest } from '../../kernel/room/request.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpus } from './host-gpus.ts';
+import { sharedGpuOf } from './neighbours.ts';
 
 const POLL_MS = 200;
 /** The room stays booked until the repeated allocation shows in a reading. */
@@ -97,9 +97,8 @@ function advance(
 ): Progress {
   const { gpus, meter } = parts;
   const lease = gpus.leases.find((each) => each.kernel === kernel);
-  const [gpu = -1, another] = lease?.devices ?? gpus.occupiedBy(kernel);
-  const isShared = another === undefined && (lease === undefined || lease.claim !== undefined);
-  if (!isShared || !meter.isCurrent || !isShareable(meter.gpus()[gpu])) return 'refused';
+  const gpu = sharedGpuOf(gpus, meter, kernel);
+  if (gpu === undefined) return 'refused';
   // A suspended cell has its lease back, and is being restored.
   if (lease !== undefined && gpus.keptBy(kernel)?.state === 'parked') return 'giving-way';
   const heldMb = meter.heldMb(kernel, gpu);

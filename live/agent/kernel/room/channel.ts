@@ -1,44 +1,57 @@
 import { once } from 'node:events';
-import { chmod, type FileHandle, open, writeFile } from 'node:fs/promises';
+import { chmodSync, renameSync, writeFileSync } from 'node:fs';
+import { type FileHandle, open } from 'node:fs/promises';
 import { createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
 import pLimit from 'p-limit';
 import type { Log, StateFolders } from '../place.ts';
 import { roomLibrary } from './library.ts';
-import type { MakeGpuRoom } from './request.ts';
+import { Pace } from './pace.ts';
+import type { GpuRoom, RoomRequest } from './request.ts';
 
 const SOCKET = 'gpu-room';
 const MAX_CONNECTIONS = 16;
-export const MAX_REQUESTS_PER_MINUTE = 60;
+/** The pauses for a kernel that asks very often. Only a granted request has disturbed a neighbour. */
+const GRANT_GAP_MS = 1_000;
+const ANSWER_GAP_MS = 20;
 /** A process that has connected sends its request at once. */
 const MAX_SILENCE_MS = 10_000;
 
 /**
- * The socket on which one kernel's processes ask for GPU memory (see helper/ask_for_room.c). It
+ * The socket on which one kernel's processes ask for GPU memory (see helper/stand-in/agent.c). It
  * lies in a directory that no other user can enter, so a request need not say whose it is.
  */
 export class RoomChannel {
   /** The socket's path as the kernel sees it. The library has the same path with `.so`. */
   readonly path: string;
   readonly #folder: FileHandle;
-  readonly #makeRoom: MakeGpuRoom;
+  readonly #room: GpuRoom;
   readonly #log: Log;
   readonly #server: Server = createServer((link) => this.#serve(link));
   readonly #links = new Set<Socket>();
-  readonly #queue = pLimit(1);
-  #requestTimes: number[] = [];
+  readonly #allocations = pLimit(1);
+  readonly #queries = pLimit(1);
+  readonly #grants = new Pace(GRANT_GAP_MS);
+  readonly #answers = new Pace(ANSWER_GAP_MS);
+  /** The stand-in, until the kernel has been given it. */
+  #library: Uint8Array | undefined;
 
-  private constructor(path: string, folder: FileHandle, makeRoom: MakeGpuRoom, log: Log) {
+  private constructor(path: string, folder: FileHandle, room: GpuRoom, log: Log) {
     this.path = path;
     this.#folder = folder;
-    this.#makeRoom = makeRoom;
+    this.#room = room;
     this.#log = log;
+  }
+
+  /** Whether an allocation of one of the kernel's processes waits for its answer. */
+  get isWaiting(): boolean {
+    return this.#allocations.activeCount > 0;
   }
 
   /** Undefined if there is no library or socket. The kernel then works without them. */
   static async open(
     { home, shown, inside }: Pick<StateFolders, 'home' | 'shown' | 'inside'>,
-    makeRoom: MakeGpuRoom,
+    room: GpuRoom,
     log: Log,
   ): Promise<RoomChannel | undefined> {
     const library = await roomLibrary();
@@ -51,7 +64,7 @@ export class RoomChannel {
     let channel: RoomChannel | undefined;
     try {
       const path = join(inside?.shown ?? home, SOCKET);
-      channel = new RoomChannel(path, await open(folder), makeRoom, log);
+      channel = new RoomChannel(path, await open(folder), room, log);
       await channel.#listen(library.bytes);
       return channel;
     } catch (error) {
@@ -61,13 +74,31 @@ export class RoomChannel {
     }
   }
 
+  /** The directory's own path may be too long for a socket's address. */
+  get #socket(): string {
+    return `/proc/self/fd/${this.#folder.fd}/${SOCKET}`;
+  }
+
+  /** Puts the stand-in where the helper looks before each lease, if the host has proved it by now. */
+  offerLibrary(): void {
+    const library = this.#library;
+    if (library === undefined || !this.#room.isProven()) return;
+    this.#library = undefined;
+    const part = `${this.#socket}.part`;
+    try {
+      writeFileSync(part, library, { flag: 'wx' });
+      chmodSync(part, 0o444);
+      renameSync(part, `${this.#socket}.so`);
+    } catch (err) {
+      this.#log.warn({ err }, 'a kernel cannot ask for GPU memory');
+    }
+  }
+
   async #listen(library: Uint8Array): Promise<void> {
-    // The directory's own path may be too long for a socket's address.
-    const socket = `/proc/self/fd/${this.#folder.fd}/${SOCKET}`;
-    await writeFile(`${socket}.so`, library, { flag: 'wx' });
-    await chmod(`${socket}.so`, 0o444);
+    this.#library = library;
+    this.offerLibrary();
     this.#server.maxConnections = MAX_CONNECTIONS;
-    await once(this.#server.listen({ path: socket, writableAll: true }).unref(), 'listening');
+    await once(this.#server.listen({ path: this.#socket, writableAll: true }).unref(), 'listening');
     this.#server.on('error', (err) => this.#log.warn({ err }, 'a request for GPU memory was lost'));
   }
 
@@ -84,11 +115,8 @@ export class RoomChannel {
     link.once('data', (request) => {
       link.on('data', () => link.destroy());
       clearTimeout(timer);
-      const sizes = /^(\d{1,9})\+(\d{1,4})\n$/.exec(request.toString('latin1'));
-      if (sizes === null || !this.#admit()) return void link.destroy();
-      const asked = { mb: Number(sizes[1]), extraMb: Number(sizes[2]), signal: gone.signal };
-      this.#queue(() => !gone.signal.aborted && this.#makeRoom(asked)).then(
-        (hasRoom) => link.end(hasRoom ? 'y' : 'n'),
+      this.#answer(request.toString('latin1'), gone.signal).then(
+        (answer) => link.end(answer),
         (err) => {
           if (!gone.signal.aborted) this.#log.warn({ err }, 'no room was made on a GPU');
           link.destroy();
@@ -97,12 +125,28 @@ export class RoomChannel {
     });
   }
 
-  #admit(): boolean {
-    const now = performance.now();
-    this.#requestTimes = this.#requestTimes.filter((at) => now - at < 60_000);
-    if (this.#requestTimes.length >= MAX_REQUESTS_PER_MINUTE) return false;
-    this.#requestTimes.push(now);
-    return true;
+  async #answer(request: string, signal: AbortSignal): Promise<string> {
+    if (request === '?\n') return this.#queries(() => this.#describeNeighbours(signal));
+    const sizes = /^(\d{1,9})\+(\d{1,4})\n$/.exec(request);
+    if (sizes === null) return '';
+    const asked = { mb: Number(sizes[1]), extraMb: Number(sizes[2]), signal };
+    return (await this.#allocations(() => this.#makeRoom(asked))) ? 'y' : 'n';
+  }
+
+  async #describeNeighbours(signal: AbortSignal): Promise<string> {
+    if (signal.aborted) return '';
+    await this.#answers.turn();
+    this.#answers.count();
+    const { idleMb, busyMb } = await this.#room.neighbours();
+    return `${Math.floor(idleMb)} ${Math.floor(busyMb)}\n`;
+  }
+
+  async #makeRoom(asked: RoomRequest): Promise<boolean> {
+    if (!asked.signal.aborted) await Promise.all([this.#grants.turn(), this.#answers.turn()]);
+    if (asked.signal.aborted) return false;
+    const hasRoom = await this.#room.make(asked);
+    (hasRoom ? this.#grants : this.#answers).count();
+    return hasRoom;
   }
 
   /** Ends all waits. An interrupt's signal reaches only the main thread, not that of `backward`. */
@@ -111,6 +155,7 @@ export class RoomChannel {
   }
 
   async close(): Promise<void> {
+    this.#library = undefined;
     this.refuseAll();
     // The server unlinks its socket through the directory's descriptor.
     this.#server.close();

@@ -7,20 +7,17 @@ import { promisify } from 'node:util';
 import { helperFolder } from '../../../files/helper-folder.ts';
 
 const MAX_BUILD_MS = 60_000;
-/** Without a link to the host's C library, the result also loads in images that have another. */
-export const FLAGS = '-O2 -shared -fPIC -nostdlib -fno-stack-protector -U_FORTIFY_SOURCE'.split(
-  ' ',
-);
+const COMMAND_NOT_FOUND = 127;
 
 export type RoomLibrary = { bytes: Uint8Array } | { failure: string };
 
 let built: Promise<RoomLibrary> | undefined;
 
-/** The wrapper of cudaMalloc: an image's own, or else compiled once with `cc`. Never rejects. */
+/** The stand-in for the driver: an image's own, or else compiled once with `cc`. Never rejects. */
 export function roomLibrary(): Promise<RoomLibrary> {
-  built ??= build().catch(({ code, syscall, stderr, message }) => ({
+  built ??= build().catch(({ code, stderr, message }) => ({
     failure:
-      code === 'ENOENT' && syscall === 'spawn cc'
+      code === COMMAND_NOT_FOUND
         ? 'this host has no C compiler (cc)'
         : `its library was not compiled: ${String(stderr || message).split('\n')[0]}`,
   }));
@@ -28,13 +25,13 @@ export function roomLibrary(): Promise<RoomLibrary> {
 }
 
 async function build(): Promise<RoomLibrary> {
-  const ready = join(helperFolder(), 'ask_for_room.so');
+  const ready = join(helperFolder(), 'stand-in/built.so');
   if (existsSync(ready)) return { bytes: await readFile(ready) };
   const folder = await mkdtemp(join(tmpdir(), 'nbos-room-'));
   try {
     const library = join(folder, 'room.so');
-    const words = [...FLAGS, '-o', library, join(helperFolder(), 'ask_for_room.c')];
-    await promisify(execFile)('cc', words, { cwd: folder, timeout: MAX_BUILD_MS });
+    const words = [join(helperFolder(), 'stand-in/build'), library];
+    await promisify(execFile)('/bin/sh', words, { cwd: folder, timeout: MAX_BUILD_MS });
     return { bytes: await readFile(library) };
   } finally {
     await rm(folder, { recursive: true, force: true });

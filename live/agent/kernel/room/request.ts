@@ -7,5 +7,19 @@ export interface RoomRequest {
   readonly signal: AbortSignal;
 }
 
-/** Frees memory on the kernel's GPU. False if it cannot. */
-export type MakeGpuRoom = (request: RoomRequest) => Promise<boolean>;
+/** The memory that other kernels have on a kernel's GPU. */
+export interface Neighbours {
+  /** what idle ones would give up for an allocation */
+  readonly idleMb: number;
+  /** the rest */
+  readonly busyMb: number;
+}
+
+/** What the stand-in for the driver's library can ask of its host. */
+export interface GpuRoom {
+  /** Whether kernels may load the stand-in. This turns true when the host's trial has passed. */
+  isProven(): boolean;
+  /** Frees memory on the kernel's GPU. False if it cannot. */
+  make(request: RoomRequest): Promise<boolean>;
+  neighbours(): Promise<Neighbours>;
+}

@@ -12,7 +12,10 @@ const MAX_FILES = 4096;
  */
 const MARK = /(?:^|\0)NOTEBOOKOS_PROCESS=(\w+)/;
 /** A process with one of these libraries could start to use a GPU at any moment. */
-const GPU_LIBRARY = /\/(libcuda\.so|libtorch|jaxlib\/)/;
+const GPU_LIBRARY = /\/(libtorch|jaxlib\/|libcudart)|nbos-cuda-used/;
+/** Every Python of a kernel loads the driver with its stand-in, which leaves a mark when it is used. */
+const DRIVER = '/libcuda.so';
+const STAND_IN = '/gpu-room.so';
 const GPU_DEVICE = /^\/dev\/(nvidia|dri\/|kfd)/;
 const LISTEN = '0A';
 
@@ -41,7 +44,7 @@ export function serversAmong(root: number, members: readonly number[]): number[]
   const socketsOf = (pid: number): TcpSocket[] =>
     filesOf(pid).flatMap((link) => table.get(link) ?? []);
   const mayUseGpu = (pid: number): boolean =>
-    filesOf(pid).some((link) => GPU_DEVICE.test(link)) || GPU_LIBRARY.test(procFile(pid, 'maps'));
+    filesOf(pid).some((link) => GPU_DEVICE.test(link)) || hasGpuLibrary(procFile(pid, 'maps'));
   const servers = new Set<number>();
   for (const pid of launched) {
     if (servers.has(pid) || !socketsOf(pid).some(({ isListening }) => isListening)) continue;
@@ -52,6 +55,10 @@ export function serversAmong(root: number, members: readonly number[]): number[]
     if (!family.some(mayUseGpu)) for (const each of family) servers.add(each);
   }
   return [...servers];
+}
+
+function hasGpuLibrary(maps: string): boolean {
+  return GPU_LIBRARY.test(maps) || (maps.includes(DRIVER) && !maps.includes(STAND_IN));
 }
 
 /** Reads /proc/PID/NAME. Returns '' if the process is gone or may not be inspected. */

@@ -6,6 +6,7 @@ import contextlib
 
 from ..naming import loaded
 from .cards import CARDS, torch_cuda
+from .tracebacks import LAST_TRACEBACK
 
 
 def cached_bytes() -> int:
@@ -19,14 +20,16 @@ def cached_bytes() -> int:
                 reserved, active, split = (
                     stats[f'{name}_bytes']['all']['current']
                     for name in ('reserved', 'active', 'inactive_split'))
-                cached += reserved - active - split
+                cached += reserved - active - split + LAST_TRACEBACK.held_bytes
             cupy = loaded('cupy')
             if cupy is not None:
                 cached += cupy.get_default_memory_pool().free_bytes()
     return cached
 
 
-def empty_caches() -> None:
+def empty_caches(for_whom: str = 'another notebook') -> None:
+    with contextlib.suppress(Exception):
+        LAST_TRACEBACK.release(for_whom)
     with contextlib.suppress(Exception):
         if torch_cuda() is not None:
             torch_cuda().empty_cache()

@@ -103,6 +103,12 @@ class Cards:
             own = self.own_bytes()
             self.used_bytes = on_cards if own is None else own
 
+    def free_bytes(self) -> int:
+        """What the driver shows as free on the fullest GPU of this process."""
+        with self.lock:
+            is_on_gpu = self.has_started and not self.is_parked and self.driver is not None
+            return min(self.driver.memory(), default=(0, 0))[0] if is_on_gpu else 0
+
     def own_bytes(self) -> int | None:
         """The GPU memory that PyTorch has reserved, or None if the GPUs' total use must count."""
         cuda = torch_cuda()

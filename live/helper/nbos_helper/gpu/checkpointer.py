@@ -22,6 +22,8 @@ NAME = 'libcuda.so.1'
 # The first driver that can park on this processor, and the CUDA version that it reports.
 LEAST_DRIVER, LEAST_CUDA = (595, 13020) if os.uname().machine == 'aarch64' else (575, 12090)
 OLD_DRIVER = f'parking needs driver {LEAST_DRIVER} or later'
+NO_ROOM = 'the host or the container has too little free memory'
+EXPORTABLE = 'it has exportable memory, which this driver has failed to restore in a trial'
 INVALID_VALUE = 1
 OUT_OF_MEMORY = 2
 # A program that keeps forking must not keep this one busy.
@@ -60,6 +62,20 @@ def uses_cuda(pid: int) -> bool:
     A mapped library proves nothing: workers inherit or import it. Threads are not inherited.
     """
     return has_thread(pid, b'cuda')
+
+
+def has_communicator(pid: int) -> bool:
+    """`DataParallel` and JAX use NCCL without a process group. Its shared memory shows most."""
+    return b'/dev/shm/nccl-' in read(f'/proc/{pid}/maps') or has_thread(pid, b'pt_nccl_')
+
+
+def has_exportable_memory(pid: int) -> bool:
+    """By the mark of the driver's stand-in. Without a stand-in, by the libraries that create it."""
+    maps = read(f'/proc/{pid}/maps')
+    if b'/gpu-room.so' in maps:
+        return b'nbos-exportable-memory' in maps
+    own = b' '.join(os.environb.values()) if pid == os.getpid() else read(f'/proc/{pid}/environ')
+    return b'xla_cuda_plugin' in maps or b'expandable_segments:True' in own
 
 
 def stat_of(pid: int) -> list[bytes]:
@@ -130,6 +146,35 @@ def check() -> dict:
     except OSError as error:
         reason = str(error)
     return {'state': 'refused' if reason else 'done', 'reason': reason}
+
+
+def why_not_park(pids: Sequence[int], parks_exportable: bool) -> str:
+    for pid in pids:
+        if has_communicator(pid):
+            return f'its process {pid} has an NCCL communicator'
+        if is_stopped(pid):
+            return f'its process {pid} is stopped'
+        if b'nbos-managed-memory' in read(f'/proc/{pid}/maps'):
+            return f'its process {pid} has managed memory'
+        if not parks_exportable and has_exportable_memory(pid):
+            return EXPORTABLE
+    return ''
+
+
+def inspect(pid: int, mark: str, held_mb: int, parks_exportable: bool, cgroups: str) -> dict:
+    """Stands in for parking.py, while the kernel `pid` holds its GIL and waits for GPU memory.
+
+    Its background jobs have `mark` in their environment. `cgroups` is that module's source.
+    """
+    jobs = [int(each) for each in os.listdir('/proc')
+            if each.isdigit() and f'{mark}\0'.encode() in read(f'/proc/{each}/environ')]
+    roots = tree_of([pid, *jobs])
+    limits: dict = {}
+    exec(cgroups, limits)
+    reason = why_not_park(list(filter(uses_cuda, roots)), parks_exportable) or check()['reason']
+    if not reason and held_mb << 20 > limits['host_room'](is_parking=True):
+        reason = NO_ROOM
+    return {'state': 'refused' if reason else 'done', 'reason': reason, 'roots': roots}
 
 
 def stop_in_order(pids: Sequence[int]) -> None:
@@ -248,7 +293,8 @@ def main(action: str, limit_ms: int, **order: object) -> None:
     signal.alarm(limit_ms // 1000 + 2)
     os.environ.pop('CUDA_VISIBLE_DEVICES', None)
     print(flush=True)
-    print(json.dumps({'check': check, 'park': park, 'restore': restore}[action](**order)))
+    actions = {'check': check, 'inspect': inspect, 'park': park, 'restore': restore}
+    print(json.dumps(actions[action](**order)))
 
 
 if __name__ == '__main__':

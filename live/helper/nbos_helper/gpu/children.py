@@ -1,4 +1,4 @@
-"""Installs numbering.py for the Pythons that this kernel starts.
+"""Installs numbering.py and stand_in.py for the Pythons that this kernel starts.
 
 The kernel's own environment loads it through a .pth file, whatever a command does to PYTHONPATH.
 NotebookOS writes to no other environment, so those find it through PYTHONPATH.
@@ -13,7 +13,7 @@ import site
 from pathlib import Path
 from typing import Any
 
-from . import child_start, numbering
+from . import child_start, numbering, stand_in
 from .numbering import LEASED
 
 MODULE = '_nbos_gpus'
@@ -42,17 +42,10 @@ def add_startup_folder() -> None:
         os.environ['PYTHONPATH'] = f'{folder}{os.pathsep}{given}' if given else str(folder)
 
 
-def offer_room(socket: str) -> None:
-    """Lets this process and its children ask for GPU memory. Call with `add_startup_folder`."""
-    # Children do not inherit the descriptor through which a kernel reaches its directories.
-    os.environ[numbering.ROOM] = socket.replace('/proc/self/', f'/proc/{os.getpid()}/')
-    numbering.wrap_allocations()
-
-
 @functools.cache
 def number_gpus_in_children() -> None:
     """Where this fails, the agent names the variable when a child uses a neighbour's GPU."""
-    module = {f'{MODULE}.py': source_of(numbering)}
+    modules = {'_nbos_stand_in.py': source_of(stand_in), f'{MODULE}.py': source_of(numbering)}
     for folder, starter in (
         (package_folder(), {f'{MODULE}.pth': STARTER}),
         (startup_folder(), {'sitecustomize.py': source_of(child_start)}),
@@ -60,7 +53,7 @@ def number_gpus_in_children() -> None:
         with contextlib.suppress(OSError):
             if folder is not None:
                 folder.mkdir(parents=True, exist_ok=True)
-                for name, text in {**module, **starter}.items():
+                for name, text in {**modules, **starter}.items():
                     install(folder / name, text)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+from collections.abc import Iterator
 
 from .checkpointer import NAME, can_checkpoint, read
 
@@ -30,9 +31,9 @@ class Driver:
         """Starts CUDA, without a context. False where an earlier start has found no card."""
         return self.library.cuInit(0) == 0 and self.device_count() > 0
 
-    def synchronize(self, waits: bool = True) -> tuple[int, int]:
-        """Waits for all work of the process: (a fatal error or 0, bytes in use on its cards)."""
-        library, used = self.library, 0
+    def contexts(self) -> Iterator[int]:
+        """Makes each of the process's contexts current in turn. Yields the error of that, or 0."""
+        library = self.library
         for device in range(self.device_count()):
             flags, is_active, context = ctypes.c_uint(), ctypes.c_int(), ctypes.c_void_p()
             library.cuDevicePrimaryCtxGetState(device, ctypes.byref(flags), ctypes.byref(is_active))
@@ -40,16 +41,28 @@ class Driver:
                 continue
             result = library.cuDevicePrimaryCtxRetain(ctypes.byref(context), device)
             if result == 0:
-                free, total = ctypes.c_size_t(), ctypes.c_size_t()
                 library.cuCtxPushCurrent_v2(context)
-                result = library.cuCtxSynchronize() if waits else 0
-                library.cuMemGetInfo_v2(ctypes.byref(free), ctypes.byref(total))
+            yield result
+            if result == 0:
                 library.cuCtxPopCurrent_v2(ctypes.byref(context))
                 library.cuDevicePrimaryCtxRelease_v2(device)
-                used += total.value - free.value
-            if result in FATAL_ERRORS:
-                return result, 0
-        return 0, used
+
+    def memory(self) -> list[tuple[int, int]]:
+        """The free and the total bytes of each card on which the process has a context."""
+        sizes = []
+        for result in self.contexts():
+            free, total = ctypes.c_size_t(), ctypes.c_size_t()
+            if result == 0:
+                self.library.cuMemGetInfo_v2(ctypes.byref(free), ctypes.byref(total))
+                sizes.append((free.value, total.value))
+        return sizes
+
+    def synchronize(self, waits: bool = True) -> tuple[int, int]:
+        """Waits for all work of the process: (a fatal error or 0, bytes in use on its cards)."""
+        results = [result or (self.library.cuCtxSynchronize() if waits else 0)
+                   for result in self.contexts()]
+        fatal = next((each for each in results if each in FATAL_ERRORS), 0)
+        return fatal, 0 if fatal else sum(total - free for free, total in self.memory())
 
     def can_checkpoint(self) -> bool:
         return can_checkpoint(self.library)
@@ -66,8 +79,13 @@ class Driver:
 
 
 def loaded_driver() -> Driver | None:
-    """None unless the process has loaded the library."""
+    """None unless some library of the process has loaded the driver, or has called its stand-in."""
     try:
-        return Driver(ctypes.CDLL(NAME, os.RTLD_NOLOAD))
+        driver = Driver(ctypes.CDLL(NAME, os.RTLD_NOLOAD))
     except OSError:
         return None
+    if not hasattr(driver.library, 'nbos_is_used'):
+        return driver
+    # A library that opens the driver by its full path passes the stand-in by.
+    is_used = ctypes.c_int.in_dll(driver.library, 'nbos_is_used').value or driver.device_count()
+    return driver if is_used else None

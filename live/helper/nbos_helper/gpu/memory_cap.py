@@ -8,7 +8,6 @@ from typing import Any
 from ..naming import loaded
 from ..problems import noting
 from .cards import CARDS, torch_cuda
-from .numbering import CONTEXT_REQUEST
 
 
 class MemoryCap:
@@ -40,8 +39,6 @@ class MemoryCap:
         cuda: Any = loaded('torch.cuda')
         if not self.is_queued and hasattr(cuda, 'set_per_process_memory_fraction'):
             self.is_queued = True
-            # Setting the fraction creates the CUDA context, so queue the request for room first.
-            CONTEXT_REQUEST.find_spec()
             cuda._lazy_call(self.apply)
 
     def apply(self) -> None:

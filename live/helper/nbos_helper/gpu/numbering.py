@@ -12,8 +12,8 @@ VISIBLE = 'CUDA_VISIBLE_DEVICES'
 LEASED = 'CUDA_LEASED_DEVICES'
 # The last value of VISIBLE that is in CUDA's numbers already.
 MAPPED = 'CUDA_MAPPED_DEVICES'
-# The socket on which this kernel's processes ask for GPU memory.
-ROOM = 'NOTEBOOKOS_GPU_ROOM'
+# The path of the stand-in for the driver's library. See stand_in.py.
+STAND_IN = 'NOTEBOOKOS_GPU_LIBRARY'
 
 
 class LeasedEnvironment(os._Environ):
@@ -64,45 +64,10 @@ def put(environment: os._Environ, value: str, *keys: str) -> None:
         os._Environ.__setitem__(environment, key, value)
 
 
-def wrap_allocations() -> None:
-    """Loads ask_for_room.c, whose cudaMalloc all libraries get that are loaded afterwards."""
-    sys.meta_path.insert(0, CONTEXT_REQUEST)
-    try:
-        __import__('_ctypes').dlopen(os.environ[ROOM] + '.so', os.RTLD_GLOBAL)
-    except (KeyError, ImportError, AttributeError, OSError):
-        # A failed allocation then gives its usual error. `nbos doctor --gpu` shows that.
-        return
-
-
-class ContextRequest:
-    """Asks for room just before PyTorch creates its CUDA context, which is no cudaMalloc.
-
-    A cell books a context at its start, but a neighbour's allocation may take that memory.
-    """
-
-    is_queued = False
-
-    def find_spec(self, *_: object) -> None:
-        """Notices the import of `torch.cuda`, after which PyTorch imports further modules."""
-        names = getattr(sys.modules.get('torch.cuda'), '__dict__', {})
-        if not self.is_queued and 'empty_cache' in names and '_lazy_call' in names:
-            self.is_queued = True
-            names['_lazy_call'](self.ask)
-
-    def ask(self) -> None:
-        try:
-            __import__('ctypes').CDLL(os.environ[ROOM] + '.so').nbos_ask_for_context()
-        except (KeyError, OSError):
-            return
-
-
-CONTEXT_REQUEST = ContextRequest()
-
-
 def start_child() -> None:
     """Also maps a value that the child was started with, as in `CUDA_VISIBLE_DEVICES=0 python`."""
-    if ROOM in os.environ:
-        wrap_allocations()
+    if STAND_IN in os.environ:
+        __import__('_nbos_stand_in').load()
     os.environ.__class__ = LeasedEnvironment
     if VISIBLE in os.environ:
         os.environ[VISIBLE] = os.environ[VISIBLE]

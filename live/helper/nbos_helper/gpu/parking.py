@@ -7,29 +7,37 @@ import sys
 
 from ..cgroups import host_room
 from ..naming import loaded
-from ..process_tree import descendants
+from ..process_tree import MARK, descendants
+from . import checkpointer
 from .caches import empty_caches
 from .cards import CARDS
-from .checkpointer import OLD_DRIVER, has_thread, is_stopped, read, uses_cuda
+from .checkpointer import (
+    EXPORTABLE, NO_ROOM, OLD_DRIVER, has_communicator, has_exportable_memory, uses_cuda,
+)
 from .torch_settings import TorchCuda
 
 # Unlike sys.executable, this survives the removal of a package environment.
 PYTHON = os.path.realpath(sys.executable)
-NO_ROOM = 'the host or the container has too little free memory'
 
 
 class Parking:
     # The driver's last refusal. It would refuse again until a cell has changed something.
     refusal = ''
+    # False if the host's trial has failed to restore such memory.
+    parks_exportable = True
+
+
+def identity() -> dict:
+    """What the agent needs to park this kernel without asking it."""
+    return {'python': PYTHON, 'pid': os.getpid(), 'mark': f'{MARK}={os.environ.get(MARK)}'}
 
 
 def why_not_park() -> str:
     """'' when an idle or running process can be parked, as far as that is known without trying."""
-    for pid in filter(uses_cuda, descendants()):
-        if has_communicator(pid):
-            return f'its process {pid} has an NCCL communicator'
-        if is_stopped(pid):
-            return f'its process {pid} is stopped'
+    reason = checkpointer.why_not_park(list(filter(uses_cuda, descendants())),
+                                       Parking.parks_exportable)
+    if reason:
+        return reason
     if not CARDS.has_started:
         return Parking.refusal
     if CARDS.driver is None or not CARDS.driver.can_checkpoint():
@@ -40,12 +48,9 @@ def why_not_park() -> str:
         return 'it has a process group'
     if has_communicator(os.getpid()):
         return 'it has an NCCL communicator'
+    if not Parking.parks_exportable and has_exportable_memory(os.getpid()):
+        return EXPORTABLE
     return Parking.refusal
-
-
-def has_communicator(pid: int) -> bool:
-    """`DataParallel` and JAX use NCCL without a process group. Its shared memory shows most."""
-    return b'/dev/shm/nccl-' in read(f'/proc/{pid}/maps') or has_thread(pid, b'pt_nccl_')
 
 
 def why_not_park_now() -> str:

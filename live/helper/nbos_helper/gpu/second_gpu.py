@@ -1,4 +1,4 @@
-"""Tells a notebook with one GPU what to do when a cell has wanted a second."""
+"""Tells a notebook with one GPU what to do when a cell has wanted more than it had."""
 
 from __future__ import annotations
 
@@ -7,11 +7,14 @@ from collections.abc import Iterable
 from typing import Any
 
 from ..naming import loaded
+from .stand_in import AVAILABLE_MEMORY
 
 NAMES_SECOND = re.compile(r'''['"]cuda:[1-9]|\.(cuda|set_device)\([1-9]\)''')
 CUDA_HAS_NO_SUCH_DEVICE = re.compile(r'invalid device|on CUDA device [1-9]', re.IGNORECASE)
-SPREADS_LAYERS = re.compile(r'''device_map\s*=\s*['"](auto|balanced|sequential)|auto_device_map''')
-NOTE = 'this cell had one of the {count} GPUs of its host{effect}'
+NOTE = 'this cell had one of the {count} GPUs of its host, {effect}'
+OFFLOADED = 'some layers of a model went to the CPU or the disk'
+BESIDE_CELLS = (OFFLOADED + ', because other notebooks could not give up {gb:.1f} GB of this GPU. '
+                'To wait for the whole GPU, delete the model and load it again with %%gpus 1.')
 USE_TWO = 'To use two, run %gpus 2 and then this cell again.'
 # On a shared server, `cuda:1` usually means "a GPU that is free", and not "a second GPU".
 USE_ANY = ("Write 'cuda' instead of a GPU's number: NotebookOS chooses a GPU with room. Only code "
@@ -28,30 +31,33 @@ def device_maps(values: Iterable[object]) -> list[dict]:
     return [each for each in maps if isinstance(each, dict)]
 
 
-def effect_of_one_gpu(code: str, error: str, values: Iterable[object]) -> str | None:
-    """The rest of the note, or None if the cell has not missed a second GPU."""
-    if error:
-        has_missed = CUDA_HAS_NO_SUCH_DEVICE.search(error) or NAMES_SECOND.search(code)
-        return f', which is cuda:0. {USE_ANY}' if has_missed else None
-    if not SPREADS_LAYERS.search(code):
-        return None
-    maps = device_maps(values)
-    if not maps:
-        return f', so layers that do not fit there go to the CPU. {USE_TWO}'
-    is_offloaded = any(place in ('cpu', 'disk') for each in maps for place in each.values())
-    return f', so some layers went to the CPU or the disk. {USE_TWO}' if is_offloaded else None
-
-
 class SecondGpu:
     host_gpus: int = 0
     is_told: bool = False
     code: str = ''
+    # The ids of the device maps with layers off the GPU, after the last cell with a GPU.
+    offloaded: set[int] = set()
 
     @classmethod
     def notes(cls, leased: int, reply: dict, variables: dict) -> list[str]:
-        """The note for the cell that has just ended. A process gives it once."""
-        if cls.is_told or leased != 1 or cls.host_gpus < 2:
+        """The note for the cell that has just ended. A process names the second GPU once."""
+        if leased != 1:
             return []
-        effect = effect_of_one_gpu(cls.code, str(reply.get('evalue', '')), list(variables.values()))
-        cls.is_told = effect is not None
-        return [NOTE.format(count=cls.host_gpus, effect=effect)] if cls.is_told else []
+        has_offloaded, error = cls.has_offloaded(variables), str(reply.get('evalue', ''))
+        if has_offloaded and AVAILABLE_MEMORY.busy_mb > 0:
+            return [BESIDE_CELLS.format(gb=AVAILABLE_MEMORY.busy_mb / 1024)]
+        has_named = error and (CUDA_HAS_NO_SUCH_DEVICE.search(error)
+                               or NAMES_SECOND.search(cls.code))
+        if cls.is_told or cls.host_gpus < 2 or not (has_named or has_offloaded):
+            return []
+        cls.is_told = True
+        effect = f'which is cuda:0. {USE_ANY}' if has_named else f'so {OFFLOADED}. {USE_TWO}'
+        return [NOTE.format(count=cls.host_gpus, effect=effect)]
+
+    @classmethod
+    def has_offloaded(cls, variables: dict) -> bool:
+        """Whether a model is new that has layers on the CPU or the disk."""
+        before, maps = cls.offloaded, device_maps(list(variables.values()))
+        cls.offloaded = {id(each) for each in maps
+                         if any(place in ('cpu', 'disk') for place in each.values())}
+        return not cls.offloaded <= before

@@ -75,6 +75,24 @@ def fill(mb: int) -> tuple[int, int]:
     return pointer.value, mb
 
 
+def fill_exportable(mb: int) -> tuple[int, int]:
+    """As `fill`, with mapped memory that could be exported to another process, as JAX makes it."""
+    # CUmemAllocationProp: pinned memory, exportable as a file descriptor, on device 0.
+    kind = (ctypes.c_int * 8)(1, 1, 1, 0)
+    # CUmemAccessDesc: device 0 may read and write.
+    access = (ctypes.c_int * 3)(1, 0, 3)
+    pointer, handle, none = ctypes.c_uint64(), ctypes.c_uint64(), ctypes.c_uint64(0)
+    size = ctypes.c_size_t(mb * MB)
+    open_context()
+    call('cuMemCreate', ctypes.byref(handle), size, kind, none)
+    call('cuMemAddressReserve', ctypes.byref(pointer), size, none, none, none)
+    call('cuMemMap', pointer, size, none, handle, none)
+    call('cuMemSetAccess', pointer, size, access, ctypes.c_size_t(1))
+    call('cuMemcpyHtoD_v2', pointer, pattern(mb), size)
+    call('cuCtxSynchronize')
+    return pointer.value, mb
+
+
 def verify(block: tuple[int, int]) -> float:
     """Compares the memory of `fill`, and returns the ms that its copy to the host took."""
     pointer, mb = block
@@ -183,14 +201,50 @@ if __name__ == '__main__':
     all_reduce()
 
 
+def memory_of_gpu() -> tuple[int, int]:
+    """The free and the total bytes, by the driver. PyTorch would add the memory of idle kernels."""
+    free, total = ctypes.c_size_t(), ctypes.c_size_t()
+    open_context()
+    call('cuMemGetInfo_v2', ctypes.byref(free), ctypes.byref(total))
+    return free.value, total.value
+
+
 def exceed_free_memory(mb: int) -> None:
     """Succeeds only if a neighbour gives way during the allocation."""
-    import torch
-
-    torch.empty(torch.cuda.mem_get_info()[0] + (mb << 20), dtype=torch.uint8, device='cuda')
+    torch = pytorch()
+    torch.empty(memory_of_gpu()[0] + mb * MB, dtype=torch.uint8, device='cuda')
     torch.cuda.empty_cache()
 
 
-def ask_for_room() -> None:
-    """Sends the agent one request, through the library that wraps this kernel's allocations."""
-    ctypes.CDLL(os.environ['NOTEBOOKOS_GPU_ROOM'] + '.so').nbos_ask_for_context()
+def fail_in_driver() -> None:
+    """Asks for more than the GPU has, through the function that the CUDA runtime would look up."""
+    block, found = fill(1), ctypes.c_void_p()
+    call('cuGetProcAddress', b'cuMemAlloc', ctypes.byref(found), 11030, ctypes.c_uint64(0))
+    allocate = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_size_t)(found.value or 0)
+    code = allocate(ctypes.byref(ctypes.c_uint64()), memory_of_gpu()[1] + 2 * MB)
+    require(code == 2, f'an allocation that cannot fit gave CUDA error {code}')
+    verify(block)
+
+
+def fail_in_torch() -> None:
+    """Asks for more than the GPU has, and checks that PyTorch works before and afterwards."""
+    torch = pytorch()
+    before = sample(0).cuda()
+    try:
+        torch.empty(torch.cuda.mem_get_info()[1] + 2 * MB, dtype=torch.uint8, device='cuda')
+    except RuntimeError as error:
+        require('out of memory' in str(error), str(error))
+    compare(before, 0)
+    compare(sample(1, 4).cuda(), 1, 4)
+
+
+def in_child(source: str, function: str, has_stand_in: bool) -> None:
+    """Calls a function of this file in a new Python, so that a crash has a message."""
+    env = dict(os.environ)
+    stand_in = env.pop('NOTEBOOKOS_GPU_LIBRARY', '')
+    load = f'ctypes.CDLL({stand_in!r})' if has_stand_in else ''
+    program = f"__name__ = 'trial'\nexec({source!r})\n{load}\n{function}()"
+    ended = subprocess.run([sys.executable, '-'], input=program, env=env, text=True,
+                           capture_output=True)
+    said = ended.stderr.strip().splitlines() or [f'it ended with code {ended.returncode}']
+    require(ended.returncode == 0, said[-1])

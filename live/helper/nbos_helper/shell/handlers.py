@@ -29,7 +29,9 @@ from ..process.secrets import take_secrets
 from ..process.history import begin_input
 from ..kernel import HELPER, on_main_thread
 from ..gpu.cards import CARDS, guard_environment
-from ..gpu.children import add_startup_folder, offer_room
+from ..gpu.children import add_startup_folder
+from ..gpu.parking import identity
+from ..gpu.room import offer_room
 from ..gpu.second_gpu import SecondGpu
 from .container_limits import ContainerLimits
 from .guest_exit import end_only_cell_at_exit, without_exit_error
@@ -107,7 +109,7 @@ def handle_setup(content):
         search_user_site()
         add_startup_folder()
         if content.get('gpuRoom'):
-            offer_room(content['gpuRoom'])
+            offer_room(content['gpuRoom'], HELPER.directory)
         mark_descendants(content.get('tree') or {})
         if content.get('isTemporary'):
             confine(os.path.join(HELPER.directory, 'spool'))
@@ -118,6 +120,7 @@ def handle_setup(content):
         'platform': '%s-%s' % (sys.platform, platform.machine()),
         'packages': versions_of('numpy', 'torch', 'pandas', 'ipykernel', 'IPython'),
         'pages': TRACKER.pages,
+        'identity': identity(),
         'skipsAnnouncement': can_skip_announcement(HELPER.kernel),
     }
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ..gpu.blocked import is_blocked, waits_in_driver
-from ..gpu.caches import handle_trim
+from ..gpu.caches import empty_caches, handle_trim
 from ..gpu.cards import CARDS
 from ..gpu.checkpointer import living
 from ..gpu.children import number_gpus_in_children
@@ -19,8 +19,11 @@ from ..gpu.guard import GUARD, HAD_NONE, GpuNeeded
 from ..gpu.imports import GPU_IMPORTS
 from ..gpu.memory_cap import MEMORY_CAP
 from ..gpu.parking import Parking, measure, prepare, unparked
+from ..gpu.room import load_stand_in
 from ..gpu.second_gpu import SecondGpu
+from ..gpu.stand_in import AVAILABLE_MEMORY
 from ..gpu.torch_settings import DefaultDevice
+from ..gpu.tracebacks import LAST_TRACEBACK
 from ..gpu.unleased import Unleased
 from ..kernel import HELPER, no_interrupts, no_output
 from ..need.check import why_gpu
@@ -45,6 +48,7 @@ HIDDEN_IN_CONTAINER = (
 
 def lend(request: dict) -> None:
     CARDS.lend(request.get('devices') or (), request.get('spare') or ())
+    load_stand_in()
 
 
 def end_lease() -> None:
@@ -106,6 +110,11 @@ def begin_on_cards(code: str) -> None:
     BACKLOG.begin_cell(REGISTRY, code)
     SecondGpu.code = code
     Commands.exit_code = 0
+    AVAILABLE_MEMORY.forget()
+    if LAST_TRACEBACK.cell_begins(code):
+        empty_caches('a later cell')
+    elif LAST_TRACEBACK.is_in_use and LAST_TRACEBACK.loss and 'debug' in code:
+        say(f'NotebookOS: {LAST_TRACEBACK.loss}\n')
     if HELPER.cell.get('onDemand'):
         GUARD.begin(code, CARDS.has_started)
         if 'nvidia-smi' in code and HELPER.kernel.nbos_limits is not None:
@@ -121,6 +130,8 @@ def end_on_cards(reply: dict) -> None:
     CARDS.notes += SecondGpu.notes(len(CARDS.lease), reply, HELPER.shell.user_ns)
     if Commands.exit_code and CARDS.lease and CARDS.home:
         reply['nbos_exit_code'] = Commands.exit_code
+    with contextlib.suppress(Exception):
+        LAST_TRACEBACK.cell_ended(HELPER.shell.user_ns)
     CARDS.synchronize()
     MEMORY_CAP.is_in_cell = False
     MEMORY_CAP.set(None)
@@ -174,6 +185,7 @@ def handle_park(content: dict) -> dict:
 
 
 def handle_measure(content: dict) -> dict:
+    Parking.parks_exportable = content.get('parksExportable', True)
     return {**measure(content.get('heldMb', 0)), 'isInCallback': bool(Unleased.callbacks),
             'unsaved': BACKLOG.need()}
 

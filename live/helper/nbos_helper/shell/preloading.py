@@ -10,6 +10,7 @@ import itertools
 import pickle
 
 from ..buffers.blobs import read_blob
+from ..gpu.room import load_stand_in
 from ..kernel import HELPER, no_interrupts, no_output
 from ..packages import LOADED_PACKAGES
 from ..process.ambient import Imports, apply_ambient
@@ -58,6 +59,7 @@ def handle_preload(request: dict) -> dict:
     units = request['units']
     if not suits(units):
         return {'isDone': False}
+    load_stand_in()
     with HELPER.lock, no_interrupts(), no_output(), HELPER.shell.builtin_trap, \
             IMPORT_GUARD.importing_unasked():
         if apply_ambient([unit for unit in units if unit['id'] != IMPORTS], early=True):

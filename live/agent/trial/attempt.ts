@@ -1,0 +1,121 @@
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { NbosError } from '../../../core/errors.ts';
+import { within } from '../../async/within.ts';
+import type { KernelMeta } from '../../log/entries.ts';
+import type { GpuAccess, GpuUser } from '../gpu/access.ts';
+import { shownDevices } from '../gpu/numbering.ts';
+import { TRIAL_MB } from '../gpu/parking-proof.ts';
+import type { KernelCuda, ShownDevices } from '../kernel/cuda.ts';
+import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
+import { runTrialCell, throwawayMeta } from './throwaway-kernel.ts';
+
+/** A driver that takes longer to fill, park or restore a few megabytes counts as hanging. */
+export const MAX_STEP_MS = 60_000;
+const MAX_FREEING_MS = 5_000;
+const POLL_MS = 50;
+
+export interface AttemptParts {
+  readonly access: GpuAccess;
+  /** Creates a kernel's runtime, as for a user's kernel. */
+  makeRuntime(meta: KernelMeta, events: KernelEvents): KernelRuntime;
+  removeFiles(kernel: string): Promise<void>;
+}
+
+/** The throwaway kernel of one trial, on one GPU. Its steps reject when the trial is aborted. */
+export class Attempt {
+  readonly shown: ShownDevices;
+  /** The allocations that have asked for room. All are refused. */
+  requests = 0;
+  readonly #parts: AttemptParts;
+  readonly #gpu: number;
+  readonly #signal: AbortSignal;
+  readonly #aborted: Promise<never>;
+  readonly #meta = throwawayMeta();
+  readonly #runtime: KernelRuntime;
+
+  constructor(parts: AttemptParts, gpu: number, signal: AbortSignal, hasStandIn: boolean) {
+    this.#parts = parts;
+    this.#gpu = gpu;
+    this.#signal = signal;
+    this.shown = shownDevices(parts.access, false, [gpu]);
+    this.#aborted = once(signal, 'abort').then(() =>
+      Promise.reject(failure('a user needed the GPU')),
+    );
+    this.#aborted.catch(() => undefined);
+    this.#runtime = parts.makeRuntime(this.#meta, {
+      message: () => undefined,
+      saved: () => undefined,
+      died: () => undefined,
+      gpuRoom: {
+        isProven: () => hasStandIn,
+        neighbours: async () => ({ idleMb: 0, busyMb: 0 }),
+        make: async () => {
+          this.requests++;
+          return false;
+        },
+      },
+    });
+  }
+
+  get #user(): GpuUser {
+    return { id: this.#meta.kernel, pid: this.#runtime.pid };
+  }
+
+  /** Starts the kernel, and leases it the GPU. */
+  async start(): Promise<KernelCuda> {
+    const { access } = this.#parts;
+    this.#signal.throwIfAborted();
+    // The start has its own limits, and may have to wait for the gateway or for an image.
+    await Promise.race([this.#runtime.start(), this.#aborted]);
+    const cuda = this.#runtime.cards;
+    if (cuda === undefined) throw failure('its kernel has no helper');
+    await this.step(access.started(this.#user));
+    await this.step(access.lease(this.#user, [this.#gpu]));
+    return cuda;
+  }
+
+  step<Result>(work: Promise<Result>, limitMs = MAX_STEP_MS): Promise<Result> {
+    const hung = () => new NbosError('kernel-timeout', `no answer in ${limitMs / 1000} s`);
+    return within(Promise.race([work, this.#aborted]), limitMs, hung);
+  }
+
+  /** Returns the error of a statement that calls the helper's gpu/trial.py, or ''. */
+  cell(statement: string, limitMs?: number): Promise<string> {
+    return this.step(runTrialCell(this.#runtime, this.shown.devices, statement), limitMs);
+  }
+
+  async heldMb(): Promise<number> {
+    return (
+      (await this.step(this.#parts.access.heldMb?.(this.#user) ?? Promise.resolve(0))) || TRIAL_MB
+    );
+  }
+
+  async freeMb(): Promise<number | undefined> {
+    return (await this.step(this.#parts.access.freeMb?.() ?? Promise.resolve([])))[this.#gpu];
+  }
+
+  async isFreed(user = this.#user): Promise<boolean> {
+    const giveUpAt = performance.now() + MAX_FREEING_MS;
+    while (((await this.#parts.access.leftMb?.(this.#gpu, [user])) ?? 0) >= TRIAL_MB) {
+      if (performance.now() >= giveUpAt) return false;
+      await sleep(POLL_MS);
+    }
+    return true;
+  }
+
+  async end(): Promise<void> {
+    const last = this.#user;
+    await this.#runtime.stop(true);
+    await this.#parts.removeFiles(last.id);
+    if (last.pid !== 0) await this.isFreed(last);
+  }
+}
+
+export function failure(reason: string): NbosError {
+  return new NbosError('gpu-unusable', reason);
+}
+
+export function throwIfAny(error: string): void {
+  if (error !== '') throw failure(error);
+}

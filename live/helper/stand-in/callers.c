@@ -1,0 +1,72 @@
+// Finds out from the stack which library has called the driver.
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <execinfo.h>
+#include <link.h>
+#include <string.h>
+
+#include "stand-in.h"
+
+enum { MAX_FRAMES = 24 };
+
+// Parts of the paths of libraries. Any other library is taken to give up.
+static const struct {
+  const char *path;
+  enum reaction reaction;
+} KNOWN[] = {
+    {"/libc10_cuda.so", EMPTIES_CACHE}, {"/cupy_backends/", EMPTIES_CACHE},
+    {"/xla_cuda_plugin.so", SHRINKS},   {"/jaxlib/", SHRINKS},
+    {"/libtensorflow_", SHRINKS},
+};
+
+struct search {
+  ElfW(Addr) address;
+  const char *path;
+};
+
+static int match(struct dl_phdr_info *library, size_t size, void *data) {
+  struct search *search = data;
+  for (int at = 0; at < library->dlpi_phnum; at++) {
+    const ElfW(Phdr) *part = &library->dlpi_phdr[at];
+    ElfW(Addr) start = library->dlpi_addr + part->p_vaddr;
+    if (part->p_type == PT_LOAD && search->address - start < part->p_memsz) {
+      search->path = library->dlpi_name;
+      return 1;
+    }
+  }
+  return 0;
+}
+
+// dladdr would also search the library's symbols, of which TensorFlow has hundreds of thousands.
+static const char *library_at(const void *address) {
+  struct search search = {(ElfW(Addr))address, ""};
+  dl_iterate_phdr(match, &search);
+  return search.path;
+}
+
+// The library that counts is the first one above this library and the CUDA runtime. So an allocation
+// of cuBLAS or cuDNN is not taken for PyTorch's.
+enum reaction reaction_of_caller(void) {
+  void *frames[MAX_FRAMES];
+  int count = backtrace(frames, MAX_FRAMES);
+  const char *own = library_at(KNOWN);
+  for (int at = 0; at < count; at++) {
+    const char *path = library_at(frames[at]);
+    if (path == own || strstr(path, "/libcudart")) continue;
+    for (size_t known = 0; known < sizeof KNOWN / sizeof *KNOWN; known++)
+      if (strstr(path, KNOWN[known].path)) return KNOWN[known].reaction;
+    break;
+  }
+  return GIVES_UP;
+}
+
+int is_tensorflow_starting(void *return_address) {
+  if (!strstr(library_at(return_address), "/libtensorflow_")) return 0;
+  void *frames[MAX_FRAMES];
+  Dl_info found;
+  for (int at = backtrace(frames, MAX_FRAMES); at-- > 0;)
+    if (dladdr(frames[at], &found) && found.dli_sname &&
+        strstr(found.dli_sname, "BaseGPUDeviceFactory13CreateDevices"))
+      return 1;
+  return 0;
+}

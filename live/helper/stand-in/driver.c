@@ -1,0 +1,143 @@
+// A library that has the name of NVIDIA's driver, libcuda.so.1, and depends on the real one. It is
+// loaded first, so every library that opens the driver gets it. An allocation that fails then asks
+// the host's agent for room, and is tried again. Calls that are not defined here go straight to the
+// driver, and any trouble leaves the driver's own error.
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdint.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "stand-in.h"
+
+// Values and types of cuda.h, so that no CUDA header is needed.
+enum { SUCCESS = 0, OUT_OF_MEMORY = 2, NOT_FOUND = 500 };
+enum { LOCATION_DEVICE = 1 };
+struct allocation_properties {
+  int type, handle_types, location_type;
+};
+
+// A neighbour may take the room first.
+enum { MAX_TRIES = 20 };
+
+// Calls the driver's own function.
+#define DRIVER(name, ...)                                        \
+  ({                                                             \
+    static __typeof__(&name) real;                               \
+    if (!real) real = (__typeof__(&name))dlsym(RTLD_NEXT, #name); \
+    real ? real(__VA_ARGS__) : NOT_FOUND;                        \
+  })
+
+// Leaves a line in /proc/PID/maps, where other processes can read it while this one is blocked.
+static void mark(int *is_marked, const char *name) {
+  if (*is_marked) return;
+  *is_marked = 1;
+  int file = memfd_create(name, MFD_CLOEXEC);
+  if (file < 0) return;
+  mmap(NULL, 1, PROT_NONE, MAP_PRIVATE, file, 0);
+  close(file);
+}
+
+// Whether a library has tried to start CUDA. Every kernel has the driver loaded, so that says nothing.
+int nbos_is_used;
+
+static void mark_use(void) { mark(&nbos_is_used, "nbos-cuda-used"); }
+
+// This thread's last failed size, and the size at which its library has turned round before.
+static __thread size_t failed_bytes, needed_bytes;
+
+// Whether a failed allocation should disturb neighbours. A library first gets to help itself.
+static int is_needed(size_t bytes, int is_piece) {
+  enum reaction reaction = reaction_of_caller();
+  // PyTorch's expandable segments grow by equal pieces, so a repeat looks like a first failure.
+  if (reaction == GIVES_UP || (reaction == EMPTIES_CACHE && is_piece)) return 1;
+  if (bytes >= failed_bytes) needed_bytes = failed_bytes;
+  failed_bytes = bytes;
+  return bytes <= needed_bytes;
+}
+
+// A GPU refuses allocations while its driver still reports free memory, so later tries ask for more.
+static int extra_mb(int tries) { return tries == 0 ? 0 : tries == 1 ? 128 : 512; }
+
+static size_t mb_of(size_t bytes) { return (bytes >> 20) + (bytes % (1 << 20) > 0); }
+
+#define RETURN_WITH_ROOM(should_ask, bytes, call)                                       \
+  int result = call;                                                                    \
+  if (result == OUT_OF_MEMORY && !(should_ask)) return result;                          \
+  for (int tries = 0; result == OUT_OF_MEMORY && tries < MAX_TRIES; tries++) {          \
+    if (!gets_room(mb_of(bytes), extra_mb(tries))) break;                               \
+    result = call;                                                                      \
+  }                                                                                     \
+  if (bytes > 0) failed_bytes = needed_bytes = 0;                                       \
+  return result
+
+int cuInit(unsigned flags) {
+  mark_use();
+  return DRIVER(cuInit, flags);
+}
+
+// The agent knows the size of a CUDA context.
+int cuDevicePrimaryCtxRetain(void *context, int device) {
+  RETURN_WITH_ROOM(1, 0, DRIVER(cuDevicePrimaryCtxRetain, context, device));
+}
+
+int cuMemAlloc_v2(void *pointer, size_t bytes) {
+  RETURN_WITH_ROOM(is_needed(bytes, 0), bytes, DRIVER(cuMemAlloc_v2, pointer, bytes));
+}
+
+int cuMemCreate(void *handle, size_t bytes, const struct allocation_properties *kind,
+                unsigned long long flags) {
+  static int is_marked;
+  int is_on_gpu = kind && kind->location_type == LOCATION_DEVICE;
+  if (is_on_gpu && kind->handle_types) mark(&is_marked, "nbos-exportable-memory");
+  RETURN_WITH_ROOM(is_on_gpu && is_needed(bytes, 1), bytes,
+                   DRIVER(cuMemCreate, handle, bytes, kind, flags));
+}
+
+int cuMemAllocManaged(void *pointer, size_t bytes, unsigned flags) {
+  static int is_marked;
+  mark(&is_marked, "nbos-managed-memory");
+  return DRIVER(cuMemAllocManaged, pointer, bytes, flags);
+}
+
+// The answer stays true, because cuDNN sizes its trials by it. The exception is the one call from
+// which TensorFlow derives a limit for the life of its process.
+int cuMemGetInfo_v2(size_t *free_bytes, size_t *total_bytes) {
+  int result = DRIVER(cuMemGetInfo_v2, free_bytes, total_bytes);
+  if (result != SUCCESS || !free_bytes || !total_bytes) return result;
+  if (!is_tensorflow_starting(__builtin_return_address(0))) return result;
+  struct neighbours others = nbos_neighbours();
+  size_t alone_bytes = *free_bytes + ((size_t)(others.idle_mb + others.busy_mb) << 20);
+  *free_bytes = alone_bytes < *total_bytes ? alone_bytes : *total_bytes;
+  return result;
+}
+
+int cuGetProcAddress(const char *, void **, int, uint64_t);
+int cuGetProcAddress_v2(const char *, void **, int, uint64_t, void *);
+
+// The CUDA runtime looks all its functions up. They are recognised by their address, so that a later
+// version of a function, which may take other arguments, is left alone.
+static int replaced(int result, void **function) {
+#define WRAPPED(name) {#name, name}
+  static const struct {
+    const char *name;
+    void *wrapper;
+  } FUNCTIONS[] = {
+      WRAPPED(cuDevicePrimaryCtxRetain), WRAPPED(cuMemAlloc_v2),    WRAPPED(cuMemCreate),
+      WRAPPED(cuMemAllocManaged),        WRAPPED(cuGetProcAddress), WRAPPED(cuGetProcAddress_v2),
+  };
+  mark_use();
+  if (result != SUCCESS || !function || !*function) return result;
+  for (size_t at = 0; at < sizeof FUNCTIONS / sizeof *FUNCTIONS; at++)
+    if (*function == dlsym(RTLD_NEXT, FUNCTIONS[at].name)) *function = FUNCTIONS[at].wrapper;
+  return result;
+}
+
+int cuGetProcAddress(const char *name, void **function, int version, uint64_t flags) {
+  return replaced(DRIVER(cuGetProcAddress, name, function, version, flags), function);
+}
+
+int cuGetProcAddress_v2(const char *name, void **function, int version, uint64_t flags,
+                        void *status) {
+  return replaced(DRIVER(cuGetProcAddress_v2, name, function, version, flags, status), function);
+}

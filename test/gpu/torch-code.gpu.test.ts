@@ -1,0 +1,135 @@
+// time-limit: 900 s
+// Code that people run with PyTorch beside a neighbour, mistakes included.
+import { suite } from 'uvu';
+import * as assert from 'uvu/assert';
+import { textOf } from '../live/e2e/notebook-client.ts';
+import { Lab } from './lab.ts';
+import { CELL_MS, IS_PRETEND, type Notebook, onPretend, PID } from './one-host.ts';
+
+const test = suite('PyTorch beside a neighbour');
+const TORCH = `import os, time, torch
+def mb(size): return torch.empty(size << 20, dtype=torch.uint8, device='cuda')
+def step(size):
+    layers = []
+    while len(layers) < size // 200: layers.append(mb(200))`;
+const FREE = 'print(torch.cuda.mem_get_info()[0] >> 20)';
+const ALONE_MB = 8_192 - 414;
+let lab: Lab;
+
+if (IS_PRETEND) {
+  test.before(async () => {
+    lab = await Lab.up(1, ['timeSliceMs=2s']);
+  });
+  test.after.each(() => lab.clear());
+  test.after(() => lab.stop());
+}
+
+/** What `%debug` prints for `len(layers)` in the last function but one of the traceback. */
+async function debug({ client }: Notebook): Promise<string> {
+  const { msgId, outputs, done } = client.execute('%debug', { allowStdin: true, limitMs: CELL_MS });
+  const answered = new Set<unknown>();
+  for (const value of ['up', 'p len(layers)', 'quit']) {
+    const prompt = await client.next(
+      (each) =>
+        each.channel === 'stdin' && each.parent_header.msg_id === msgId && !answered.has(each),
+      CELL_MS,
+    );
+    answered.add(prompt);
+    client.send('stdin', 'input_reply', { value }, {}, prompt.header);
+  }
+  await done;
+  return textOf(outputs);
+}
+
+onPretend(test, 'expandable segments get the memory of an idle notebook', async () => {
+  const ann = await lab.notebook(3_000);
+  const bob = await lab.notebook();
+  const option = "import os; os.environ['PYTORCH_CUDA_ALLOC_CONF'] = 'expandable_segments:True'";
+  const code = "x = mb(6000); print(torch.cuda.memory_snapshot()[0]['is_expandable']); del x";
+  assert.is(await bob.printed(`${option}\n${TORCH}\n${code}`), 'True');
+  await lab.untilState(ann, 'parked');
+});
+
+onPretend(test, 'idle memory counts as free, and a running cell does not', async () => {
+  const ann = await lab.notebook(3_000);
+  const bob = await lab.notebook();
+  assert.is(Number(await bob.printed(`${TORCH}\n${FREE}`)), ALONE_MB);
+  const script = `import torch; print(torch.accelerator.get_memory_info()[0] >> 20)`;
+  assert.is(Number(await bob.printed(`!python -c "${script}"`)), ALONE_MB - 414);
+  assert.is((await lab.kept(ann))?.state, 'resident');
+
+  const stop = await lab.train(ann);
+  assert.is(Number(await bob.printed(FREE)), ALONE_MB - 3_414);
+  await stop();
+  await bob.printed('mb((torch.cuda.mem_get_info()[0] >> 20) - 2);');
+  await lab.untilState(ann, 'parked');
+});
+
+onPretend(test, 'caught errors do not end waiting', async () => {
+  await lab.notebook(3_000);
+  const loop = 'for _ in range(70):\n    try: mb(9000)\n    except torch.OutOfMemoryError: pass';
+  await (await lab.notebook()).printed(`${TORCH}\n${loop}\nmb(6000);`);
+});
+
+onPretend(test, 'two cells that wait with the GIL take turns', async () => {
+  const notebooks = [await lab.notebook(), await lab.notebook()];
+  const cells = notebooks.map((each, at) =>
+    lab.start(
+      each,
+      `${TORCH}
+def compiled():
+    half = mb(3000); open('half ${at}', 'w').close()
+    while not os.path.exists('half ${1 - at}'): time.sleep(0.05)
+    torch._C._dynamo.guards._empty_strided_cuda((3000 << 20,), (1,), torch.uint8)
+mark = torch.tensor([${at}]).cuda(); compiled(); print('mark', mark.item())`,
+    ),
+  );
+  for (const [at, cell] of cells.entries()) {
+    assert.is((await cell.done)['status'], 'ok', textOf(cell.outputs));
+    assert.match(textOf(cell.outputs), `mark ${at}`);
+  }
+});
+
+onPretend(test, 'a smaller batch gets the memory of the one that was too large', async () => {
+  const ann = await lab.notebook();
+  assert.match(await ann.failure(`${TORCH}\nweights = mb(10); step(9000)`), 'OutOfMemoryError');
+  await ann.printed('print(weights.shape)');
+  assert.match(await debug(ann), /^38$/m);
+  await ann.printed('step(6000)');
+  assert.match(await debug(ann), /are gone, because a later cell needed .* layers in step\(\)/);
+});
+
+onPretend(test, 'a neighbour gets the memory of an interrupted cell', async () => {
+  const ann = await lab.notebook();
+  const pid = await ann.printed(`${TORCH}\n${PID}`);
+  const train = "def train():\n    layers = [mb(6000)]; tiny.train_until('never')\ntrain()";
+  await (await lab.train(ann, train))();
+  await (await lab.notebook()).printed('tiny.malloc(6000)');
+  assert.is((await lab.kept(ann))?.state, 'resident');
+  assert.match(await debug(ann), /are gone, because another notebook needed/);
+  assert.is(await ann.printed(PID), pid);
+});
+
+onPretend(
+  test,
+  'a traceback stays if it holds little, and spares a suspended generator',
+  async () => {
+    const ann = await lab.notebook();
+    const failing = 'def fail(layers): 1 / 0\ndef outer(layers): fail(layers)';
+    await ann.failure(`${TORCH}\n${failing}\nmodel = [mb(2000)]; outer(model * 3)`);
+    await ann.printed('step(5000)');
+    assert.match(await debug(ann), /^3$/m);
+
+    const generator = `def batches():
+    try: 1 / 0
+    except ZeroDivisionError as error: yield error
+    yield 'next batch'
+def train():
+    layers = [mb(3000)]; raise next(loader)
+loader = batches(); train()`;
+    await ann.failure(generator);
+    assert.is(await ann.printed('step(5000); print(next(loader))'), 'next batch');
+  },
+);
+
+test.run();
