@@ -29,9 +29,11 @@ class Digest:
     If its capture is put off, a later one can give it a view of the same bytes, and go on.
     """
 
-    __slots__ = ('view', 'lock', 'value', 'state', 'hashed_bytes')
+    __slots__ = ('view', 'lock', 'value', 'state', 'hashed_bytes', 'before_reading')
 
-    def __init__(self, view: memoryview) -> None:
+    def __init__(self, view: memoryview,
+                 before_reading: Callable[[Digest], None] | None = None) -> None:
+        self.before_reading = before_reading
         self.view: memoryview | None = view
         self.lock = threading.Lock()
         # '' until all bytes are hashed
@@ -44,6 +46,9 @@ class Digest:
             check()
         try:
             while self.view is not None:
+                if self.before_reading is not None:
+                    self.before_reading(self)
+                    self.before_reading = None
                 self.state.update(self.view[self.hashed_bytes:self.hashed_bytes + CHUNK_BYTES])
                 self.hashed_bytes += CHUNK_BYTES
                 if self.hashed_bytes >= self.view.nbytes:
@@ -101,5 +106,5 @@ class Hashers:
         for thread in self.threads:
             thread.join()
         for digest in self.begun:
-            digest.view = None
+            digest.view = digest.before_reading = None
         self.begun, self.waiting, self.threads = [], [], []

@@ -79,12 +79,8 @@ class Pages:
             fcntl.ioctl(self.faults, UFFDIO_REGISTER, request)
             self.write_protect(start, end)
 
-    def unprotect(self, start: int, end: int) -> None:
-        """Spares the next writer a fault on each page. The pages then count as written."""
-        self.write_protect(start, end, 0)
-
-    def write_protect(self, start, end, mode=WRITEPROTECT_MODE_WP):
-        request = bytearray(struct.pack('QQQ', start, end - start, mode))
+    def write_protect(self, start, end):
+        request = bytearray(struct.pack('QQQ', start, end - start, WRITEPROTECT_MODE_WP))
         fcntl.ioctl(self.faults, UFFDIO_WRITEPROTECT, request)
 
     def written(self, start, end):

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import bisect
-import contextlib
 import mmap
+import threading
+from functools import partial
 
 from ..budget import BUDGET
 from ..internals import address_of_buffer
@@ -55,8 +56,8 @@ class BufferTracker:
         # False makes `hashes` read every buffer, whatever its pages say.
         self.trusts_pages = True
         self.hashers = Hashers()
-        # The buffers that the running capture has to read.
-        self.reading: list[KnownBuffer] = []
+        # The hashing threads protect the buffers that they read.
+        self.lock = threading.RLock()
         # Watched page ranges do not overlap: their starts in order, and whose they are.
         self.starts = []
         self.owners = {}
@@ -70,44 +71,43 @@ class BufferTracker:
 
     def hashes(self, views: dict[Place, memoryview]) -> dict[Place, str | Digest]:
         """The SHA-256 of each buffer. Those that may have changed are read, until `finish`."""
-        entries = {place: self.entry(*place) for place in views}
         found: dict[Place, str | Digest] = {}
         unread: dict[Place, Digest] = {}
-        for place, known in entries.items():
-            if known.hash is None or not self.is_untouched(known, place[0], views[place]):
-                known.hash = None
-                unread[place] = Digest(views[place])
-            elif isinstance(known.hash, Digest) and not known.hash.value:
-                unread[place] = known.hash
-            else:
-                found[place] = known.hash
+        with self.lock:
+            entries = {place: self.entry(*place) for place in views}
+            for place, known in entries.items():
+                if known.hash is None or not self.is_untouched(known, place[0], views[place]):
+                    known.hash = None
+                    self.release(known)
+                    unread[place] = Digest(views[place], partial(self.watch, known, place[0]))
+                elif isinstance(known.hash, Digest) and not known.hash.value:
+                    unread[place] = known.hash
+                else:
+                    found[place] = known.hash
         BUDGET.spend_on_buffers(sum(size - each.hashed_bytes for (_, size), each in unread.items()))
         for place, digest in unread.items():
-            if entries[place].hash is None:
-                # Protected first, read second: a write in between is seen next time.
-                self.protect(entries[place], place[0], views[place])
             entries[place].hash, digest.view = digest, views[place]
-            self.reading.append(entries[place])
         self.hashers.begin(list(unread.values()))
         return {**found, **unread}
 
+    def watch(self, known: KnownBuffer, address: int, digest: Digest) -> None:
+        """Protects a buffer just before it is read, so that a write in between is seen next time.
+
+        A capture that gives way to a cell then has no protection to take back from the buffers
+        that it has not reached.
+        """
+        with self.lock:
+            if known.hash is digest and digest.view is not None:
+                self.protect(known, address, digest.view)
+
     def finish(self) -> None:
-        """Stops watching buffers that a cancelled capture has not reached: it knows nothing of
-        them, and their protection would only slow the next cell."""
         self.hashers.finish()
-        reading, self.reading = self.reading, []
-        for known in reading:
-            if known.tracked and isinstance(known.hash, Digest) and known.hash.hashed_bytes == 0:
-                known.hash = None
-                self.release(known)
-                with contextlib.suppress(OSError):
-                    self.pages_of.unprotect(known.start, known.end)
 
     def read_blob(self, blob: dict) -> bytes | mmap.mmap:
         """As `read_blob` of blobs.py. A map is watched at once, so that no cell hashes it again."""
         content = read_blob(blob)
         if not isinstance(content, bytes):
-            with memoryview(content) as view:
+            with self.lock, memoryview(content) as view:
                 address = address_of_buffer(view)
                 known = self.entry(address, view.nbytes)
                 self.protect(known, address, view)
@@ -124,8 +124,9 @@ class BufferTracker:
     def is_untouched(self, known, address, view):
         if not self.trusts_pages:
             return False
-        if not known.tracked or self.pages_of.written(known.start, known.end):
-            return False
+        with self.lock:
+            if not known.tracked or self.pages_of.written(known.start, known.end):
+                return False
         if known.file is not None and not known.file.holds():
             return False
         return known.edges == self.edges_of(known, address, view)
