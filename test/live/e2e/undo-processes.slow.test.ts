@@ -1,5 +1,5 @@
 // time-limit: 600 s
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -7,6 +7,7 @@ import * as assert from 'uvu/assert';
 import type { ForkAnswer } from '../../../live/wire/fork.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
+import { installLargeLibrary } from './large-library.ts';
 import type { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from './system.ts';
@@ -15,7 +16,7 @@ ownCache();
 const test = suite('the processes of undo and fork');
 const workspace = mkdtempSync(join(tmpdir(), 'nbos-undo-'));
 const packages = join(workspace, 'site-packages');
-const importers = join(workspace, 'importers.txt');
+const importers = installLargeLibrary(packages);
 /** A setting that only a new process can take back. */
 const SETTING = 'sys.setrecursionlimit(4321)';
 /** Its pickle forgets `steps`, without an error. */
@@ -26,20 +27,9 @@ model = Model()
 model.steps = 7`;
 let system: System;
 
-/** A library with many modules, which lists the processes that have imported it. */
-function installLibrary(): void {
-  const names = Array.from({ length: 400 }, (_, at) => `a_part_of_a_large_library_${at}`);
-  mkdirSync(join(packages, 'large'), { recursive: true });
-  for (const name of names) writeFileSync(join(packages, 'large', `${name}.py`), '');
-  const top = `import os\nfrom . import ${names.join(', ')}\nFLAVOUR = os.environ.get('FLAVOUR')
-with open('${importers}', 'a') as file: print(os.getpid(), file=file)\ndel file`;
-  writeFileSync(join(packages, 'large/__init__.py'), top);
-  writeFileSync(join(packages, 'extra.py'), '');
-}
-
 test.before(async () => {
   if (missingKernel) return;
-  installLibrary();
+  writeFileSync(join(packages, 'extra.py'), '');
   const site = ['--hosts', '1', '--policy', 'auto', '--workspace', workspace];
   system = await System.up([...site, ...NO_POOL, ...LONG_HOST_TIMEOUT]);
 });
@@ -69,9 +59,9 @@ async function open(name: string) {
 /** Waits for a living process beside `others` that has imported the library. */
 function preloaded(...others: string[]): Promise<string> {
   return system.until('a process has done its imports', async () =>
-    readFileSync(importers, 'utf8')
-      .split('\n')
-      .find((pid) => pid !== '' && !others.includes(pid) && existsSync(`/proc/${pid}`)),
+    importers()
+      .map(({ pid }) => pid)
+      .find((pid) => !others.includes(pid) && existsSync(`/proc/${pid}`)),
   );
 }
 
