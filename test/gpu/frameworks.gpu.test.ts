@@ -59,10 +59,10 @@ onPretend(
 
     const cy = await lab.notebook();
     await cy.printed('import torch; torch.empty(1, device="cuda");');
-    await lab.train(await lab.notebook(), 'tiny.load(7_150)');
+    await lab.train(await lab.notebook(), 'tiny.load(7_300)');
     assert.match(
       await cy.printed(MODEL),
-      /went to the CPU .* could not give up 7.4 GB .* %%gpus 1/,
+      /went to the CPU .* could not give up 7.5 GB .* %%gpus 1/,
     );
   },
 );

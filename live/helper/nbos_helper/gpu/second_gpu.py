@@ -12,7 +12,7 @@ from .stand_in import AVAILABLE_MEMORY
 NAMES_SECOND = re.compile(r'''['"]cuda:[1-9]|\.(cuda|set_device)\([1-9]\)''')
 CUDA_HAS_NO_SUCH_DEVICE = re.compile(r'invalid device|on CUDA device [1-9]', re.IGNORECASE)
 NOTE = 'this cell had one of the {count} GPUs of its host, {effect}'
-OFFLOADED = 'some layers of a model went to the CPU or the disk'
+OFFLOADED = 'layers of a model went to the CPU or the disk'
 BESIDE_CELLS = (OFFLOADED + ', because other notebooks could not give up {gb:.1f} GB of this GPU. '
                 'To wait for the whole GPU, delete the model and load it again with %%gpus 1.')
 USE_TWO = 'To use two, run %gpus 2 and then this cell again.'
@@ -21,22 +21,37 @@ USE_ANY = ("Write 'cuda' instead of a GPU's number: NotebookOS chooses a GPU wit
            "that uses two at once needs %gpus 2, for which other people's cells must pause.")
 
 
-def device_maps(values: Iterable[object]) -> list[dict]:
-    """Where Accelerate has put the layers of these models. Runs no code of the values."""
+def models_among(values: Iterable[object]) -> list[Any]:
+    """PyTorch's models, also those of pipelines, if Accelerate may have placed them."""
     nn: Any = loaded('torch.nn')
     if nn is None or loaded('accelerate') is None:
         return []
-    models = [value for value in values if issubclass(type(value), nn.Module)]
-    maps = [object.__getattribute__(model, '__dict__').get('hf_device_map') for model in models]
-    return [each for each in maps if isinstance(each, dict)]
+    pipeline = getattr(loaded('transformers.pipelines.base'), 'Pipeline', ())
+    found = [fields_of(each).get('model') if issubclass(type(each), pipeline) else each
+             for each in values]
+    return [each for each in found if issubclass(type(each), nn.Module)]
+
+
+def fields_of(value: object) -> dict:
+    """Runs no code of the value."""
+    return object.__getattribute__(value, '__dict__')
+
+
+def is_offloaded(model: Any, may_be_on_cpu: bool) -> bool:
+    """A model of which nothing has fitted on the GPU gets no device map."""
+    places = fields_of(model).get('hf_device_map')
+    if isinstance(places, dict):
+        return any(place in ('cpu', 'disk') for place in places.values())
+    parameters = loaded('torch.nn').Module.parameters(model) if not may_be_on_cpu else ()
+    return any(each.is_cpu for each in parameters)
 
 
 class SecondGpu:
     host_gpus: int = 0
     is_told: bool = False
     code: str = ''
-    # The ids of the device maps with layers off the GPU, after the last cell with a GPU.
-    offloaded: set[int] = set()
+    # The ids of the notebook's models after the last cell with a GPU.
+    models: set[int] = set()
 
     @classmethod
     def notes(cls, leased: int, reply: dict, variables: dict) -> list[str]:
@@ -56,8 +71,9 @@ class SecondGpu:
 
     @classmethod
     def has_offloaded(cls, variables: dict) -> bool:
-        """Whether a model is new that has layers on the CPU or the disk."""
-        before, maps = cls.offloaded, device_maps(list(variables.values()))
-        cls.offloaded = {id(each) for each in maps
-                         if any(place in ('cpu', 'disk') for place in each.values())}
-        return not cls.offloaded <= before
+        """Whether the cell has made a model with layers on the CPU or the disk."""
+        before, models = cls.models, models_among(list(variables.values()))
+        cls.models = set(map(id, models))
+        was_crowded = AVAILABLE_MEMORY.busy_mb > 0 and 'device_map' in cls.code
+        return any(is_offloaded(each, may_be_on_cpu=not was_crowded)
+                   for each in models if id(each) not in before)
