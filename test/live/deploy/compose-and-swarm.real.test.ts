@@ -17,6 +17,8 @@ import { Machines, MISSING, untilSays } from './machines.ts';
 const test = suite('Compose and Swarm');
 const NBOS = `${process.execPath} ${join(PROJECT_ROOT, 'dist/cli/main.js')}`;
 const IN_GATEWAY = 'docker compose exec gateway nbos';
+/** Merges the streams inside the container, because Docker does not keep their order. */
+const WITH_NOTES = `docker compose exec gateway sh -c 'nbos "$@" 2>&1' sh`;
 /** The last release whose kernels had Debian's NumPy 1.24 and IPython 8.5. */
 const OLD_RELEASE = 'd17c6638';
 const IMAGE = 'notebookos/kernel:compose';
@@ -180,7 +182,8 @@ live("a restart keeps a running cell's progress, and says so under the next cell
   await startTraining('long', IN_GATEWAY);
   await sh('docker compose down');
   await composeUp();
-  assert.match(await cell('long', 'steps', `2>&1 ${IN_GATEWAY}`), /did not finish.*\n7$/s);
+  const said = await cell('long', 'steps', WITH_NOTES);
+  assert.match(said, /did not finish.*\n7$/s, said);
 });
 
 live("a restart of Docker keeps a running cell's progress and a finished cell's 1 GB", async () => {
@@ -191,7 +194,7 @@ live("a restart of Docker keeps a running cell's progress and a finished cell's 
   assert.equal(first.forcedStops, []);
   await machines.boot(first, 'node1');
   await until(`${IN_GATEWAY} hosts`, /h1 +up/);
-  const progress = await cell('running', 'steps, int(model.sum())', `2>&1 ${IN_GATEWAY}`);
+  const progress = await cell('running', 'steps, int(model.sum())', WITH_NOTES);
   assert.match(progress, /its server was stopped.*\n\(7, 25000000\)$/s);
   assert.is(await cell('finished', 'int(data.sum())'), '125000000');
   await sh(`${IN_GATEWAY} shutdown --delete server:finished.ipynb`);
@@ -231,8 +234,10 @@ print(np.__version__)`;
 print(np.__version__[0], model.total(), double(mean), norm([3, 4]), table['s'][0], day,
       masked.sum(), counts['a'], *(f'{each.random():.4f}' for each in (rng, legacy, np.random)),
       np.array([1, 1]) / [3, 0])`;
-  const said = await cell('old', reading, `2>&1 ${IN_GATEWAY}`);
-  const [values, ...notes] = said.split('\n');
+  const said = await cell('old', reading, WITH_NOTES);
+  const lines = said.split('\n').filter((line) => !line.includes('waiting for the kernel'));
+  const notes = lines.filter((line) => line.startsWith('NotebookOS:'));
+  const values = lines.filter((line) => !notes.includes(line)).join('\n');
   assert.is(values, '2 2003 3.0 5.0 a 2020-01-02 1 2 0.9505 0.4170 0.4360 [0.33  inf]');
   assert.match(notes.join('\n'), /^NotebookOS: this kernel has a new process.*numpy was 1\.24.*$/);
 });
