@@ -30,13 +30,15 @@ def library_of(address):
         if address in range(*(int(end, 16) for end in line.split()[0].split('-'))):
             return os.path.basename(line.split()[-1])
 def look_up(name):
-    assert cuda.cuGetProcAddress_v2(name.encode(), ctypes.byref(found), 13000, ctypes.c_uint64(0), None) == 0
+    assert cuda.cuGetProcAddress_v2(name.encode(), ctypes.byref(found), 13000, None, None) == 0
     return library_of(found.value)
 print(bool(driver.loaded_driver()))
 runtime = ctypes.CDLL(glob.glob(nvidia.__path__[0] + '/cu13/lib/libcudart.so.*')[0])
 version = ctypes.c_int()
-print(runtime.cudaDriverGetVersion(ctypes.byref(version)), version.value, bool(driver.loaded_driver()))
-print(*map(look_up, 'cuMemAlloc cuMemCreate cuDevicePrimaryCtxRetain cuGetProcAddress cuMemGetInfo'.split()))`;
+code = runtime.cudaDriverGetVersion(ctypes.byref(version))
+print(code, version.value, bool(driver.loaded_driver()))
+names = 'cuMemAlloc cuMemCreate cuDevicePrimaryCtxRetain cuGetProcAddress cuMemGetInfo'
+print(*map(look_up, names.split()))`;
 
 testWithPart(test, MISSING, "the stand-in loads in front of NVIDIA's own library", async () => {
   const home = scratchFolder();

@@ -401,8 +401,8 @@ export class HelperCuda implements KernelCuda {
 
   /**
    * The helper's answer about parking, or the checkpointer's if a cell's allocation waits with the
-   * GIL. The allocation must keep the GIL: it holds the lock of PyTorch's allocator, on which another
-   * thread could then block with the GIL.
+   * GIL. The allocation must keep the GIL: it holds the lock of PyTorch's allocator, on which
+   * another thread could then block with the GIL.
    */
   async #unlessWaiting<Asked>(asked: Promise<Asked>): Promise<Asked | Answer> {
     asked.catch(() => undefined);

@@ -26,7 +26,9 @@ const DRIVER = `#include <string.h>
 #include <unistd.h>
 int cuInit(int flags) { return 0; }
 int cuDeviceGetCount(int *count) { return 3; }
-int cuMemAlloc_v2(void *to, size_t bytes) { return bytes > 1 << 20 && access("room", F_OK) ? 2 : 0; }
+int cuMemAlloc_v2(void *to, size_t bytes) {
+  return bytes > 1 << 20 && access("room", F_OK) ? 2 : 0;
+}
 int cuMemAlloc_v3(void *to, size_t bytes) { return 2; }
 int cuMemCreate(void *to, size_t bytes) { return cuMemAlloc_v2(to, bytes); }
 int cuDevicePrimaryCtxRetain(void *to, int mb) { return cuMemAlloc_v2(to, mb << 20); }
@@ -41,12 +43,18 @@ int cudaMalloc(long bytes, int version) {
   cuGetProcAddress_v2("cuMemAlloc", &allocate, version);
   return allocate(0, bytes);
 }`;
-const USER = `int cudaMalloc(long, int), cuMemCreate(void *, long, int *, long), cuMemGetInfo_v2(long *, long *);
+const USER = `int cudaMalloc(long, int), cuMemCreate(void *, long, int *, long);
+int cuMemGetInfo_v2(long *, long *);
 int once(int mb) { return cudaMalloc((long)mb << 20, 13000); }
 int twice(int mb) { return once(mb) ? once(mb) : 0; }
 int future(int mb) { return cudaMalloc((long)mb << 20, 99000); }
-int piece(int mb, int exportable) { return cuMemCreate(0, (long)mb << 20, (int[]){1, exportable, 1}, 0); }
-int shrinking(int mb, int least) { while (mb >= least && once(mb)) mb--; return mb < least ? 2 : 0; }
+int piece(int mb, int exportable) {
+  return cuMemCreate(0, (long)mb << 20, (int[]){1, exportable, 1}, 0);
+}
+int shrinking(int mb, int least) {
+  while (mb >= least && once(mb)) mb--;
+  return mb < least ? 2 : 0;
+}
 int free_mb(void) { long free, total; cuMemGetInfo_v2(&free, &total); return free >> 20; }
 int BaseGPUDeviceFactory13CreateDevices(void) { return free_mb(); }`;
 const USERS = {
