@@ -12,7 +12,7 @@ const CAUSES: Readonly<Record<Cause, string>> = {
   paused: 'It gave way to other work, and its GPUs are not available again yet.',
   quota: 'Your other cells have all the GPUs that you may hold at once.',
   policy: "The site's policy lets it wait, although a GPU has room.",
-  'in-line': '',
+  'in-line': 'There is room for it, and it starts when the queue comes to it.',
   reserved: 'An earlier cell gets its turn first.',
   'out-of-use': 'Its GPU is out of use.',
   'taken-whole': 'A cell or job has asked for the whole GPU.',

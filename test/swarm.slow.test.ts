@@ -19,6 +19,7 @@ import {
   randomSharingRun,
 } from './random-run.ts';
 import { FIRST_SEED, seedCount } from './seeds.ts';
+import { checkSuspensionExcuses } from './support/suspensions-serve.ts';
 
 /** The runs of a new site, which are 7 in each round. */
 const SEEDS = seedCount(700, 100);
@@ -89,5 +90,7 @@ test('an idle process restarts rather than such a neighbour is parked', () => {
 test('the runs with turns have suspended cells', () => {
   assert.ok(counts.suspensions > 0 || process.env['NBOS_SEED'] !== undefined);
 });
+
+test('few suspensions fail to serve the cell that they were made for', checkSuspensionExcuses);
 
 test.run();

@@ -6,6 +6,7 @@ import type { Execution } from '../state/execution.ts';
 import {
   devicesIn,
   hasCuda,
+  isOnGpu,
   type MemoryClaim,
   processIn,
   type TrackedProcess,
@@ -84,10 +85,12 @@ export function candidatesOf(
   }
   const rules = state.memory;
   const use = gpuUseOf(session);
+  if (rules.wantsLargest(state, use, cell)) {
+    const mostMb = Math.max(...candidates.map(freeableMb));
+    // GPUs of one model differ a little in what the driver and a display keep of them.
+    return candidates.filter((each) => withMarginMb(freeableMb(each)) >= mostMb);
+  }
   const largestMb = candidates.reduce((max, each) => Math.max(max, usableMb(each)), 0);
-  // GPUs of one model differ a little in what the driver and a display keep of them.
-  if (rules.wantsLargest(state, use, cell))
-    return candidates.filter((each) => withMarginMb(usableMb(each)) >= largestMb);
   // The driver never allocates the last of a GPU's free memory, so loading a notebook's variables
   // onto a GPU needs a margin. A process that already uses the GPU has shown that it fits.
   const neededMb = ({ proc, isMove }: Candidate): number =>
@@ -110,6 +113,18 @@ export function sizeMb({ host, gpu }: Candidate): number {
 
 function usableMb(candidate: Candidate): number {
   return sizeMb(candidate) - candidate.host.gpus[candidate.gpu]!.outsideMb;
+}
+
+/** The usable memory without that of neighbours which can be neither parked nor restarted. */
+function freeableMb(candidate: Candidate): number {
+  const { host, gpu, proc } = candidate;
+  let mb = usableMb(candidate);
+  for (const other of host.processes) {
+    const isStuck = other.state === 'stuck' || !(other.canPark || other.canRestart);
+    if (other !== proc && isStuck && isOnGpu(other) && other.cards.includes(gpu))
+      mb -= other.keptMb / other.cards.length - (other.cacheMb ?? 0);
+  }
+  return Math.max(0, mb);
 }
 
 /** Whether the cell may join the GPU: no cell has all of it, and none has reserved it. */

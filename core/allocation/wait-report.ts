@@ -16,7 +16,7 @@ import { fewestVictims, fitIntoHostMemory, runsAt, worthTrying } from './preempt
 export function reportWait(state: State, cell: Execution): WaitReport {
   if (cell.turn?.prompt === 'open') return { cause: 'no-gpus', objection: 'prompt' };
   const wait = isDeferred(cell) ? WAIT.policy : planFor(state, cell);
-  if (wait.kind === 'plan') return { cause: cell.state === 'suspended' ? 'paused' : 'in-line' };
+  if (wait.kind === 'plan') return { cause: 'in-line' };
   if (wait.reason !== 'memory' && wait.cause !== 'no-gpus') return wait;
   const places = candidatesFor(state, cell);
   const objection = objectionAmong(state, cell, places);

@@ -9,9 +9,9 @@ import type { State } from '../state/state.ts';
 /** Spares a site that shares GPUs from planning for every waiting cell at every event. */
 
 /** A waiting cell is planned again within this time of any change on its host. */
-const RETRY_MS = 30_000;
+export const RETRY_MS = 30_000;
 /** With up to this many waiting cells, planning again costs little. */
-const SHORT_QUEUE = 3;
+export const SHORT_QUEUE = 3;
 
 /** Records the planner's latest answer, and sets the timer of a wait that ends by itself. */
 export function noteWait(state: State, cell: Execution, wait: Wait | undefined): void {

@@ -47,13 +47,18 @@ export class Machine implements GpuAccess {
     return this.memoryMb[gpu]! - reserveMb - unusableMb - this.#outsideOn(gpu);
   }
 
+  /** What the driver shows as free while no kernel is on the GPU. */
+  shownUsableOn(gpu: number): number {
+    return this.usableOn(gpu) + this.#losses.unusableMb;
+  }
+
   shownFreeOn(gpu: number): number {
     const usedMb = [...this.processes.values()].reduce((sum, each) => sum + each.mbOn(gpu), 0);
     const exitingMb = [...this.#exiting].reduce(
       (sum, each) => sum + (each.gpu === gpu ? each.mb : 0),
       0,
     );
-    return this.usableOn(gpu) + this.#losses.unusableMb - usedMb - exitingMb;
+    return this.shownUsableOn(gpu) - usedMb - exitingMb;
   }
 
   beginExit(id: string): void {

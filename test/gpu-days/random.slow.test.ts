@@ -2,9 +2,12 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { RESERVE_MB, withMarginMb } from '../../core/gpus/booking.ts';
 import { seedCount, seedsWith } from '../seeds.ts';
+import { checkSuspensionExcuses } from '../support/suspensions-serve.ts';
 import { inVirtualTime } from '../virtual-time.ts';
 import { type Day, type MemoryStep, randomDay, withOtherCode } from './day.ts';
+import { excuses } from './excuses.ts';
 import { Machine, TorchProcess } from './machine.ts';
+import { Reasons } from './reasons.ts';
 import { type Kernel, Site } from './site.ts';
 
 const SEEDS = seedCount(300);
@@ -20,6 +23,9 @@ const REGRESSIONS = Object.values({
   "a neighbour's cell grows into the margin of a restore": 411_376_758,
   'variables load at the second run, after a neighbour grew between two readings': 500_001_210,
   'the caches of pinned neighbours would hold a context, but not its margin': 1_046_574_354,
+  'a repeat stays beside a stuck notebook, although another GPU has room': 1_200_506,
+  'variables load beside a waiting cell that cannot be parked': 1_200_852,
+  'a cell that waits for admission is not planned again when a neighbour ends': 1_200_178,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;
@@ -46,26 +52,14 @@ async function fitsPlainly(day: Day): Promise<boolean> {
   return fits;
 }
 
-/** Repeats a cell until it succeeds. Only a process that cannot give way or move excuses failure. */
+/** Repeats a cell that has failed. */
 async function insist(
-  site: Site,
-  day: Day,
   kernel: Kernel,
   steps: readonly MemoryStep[],
   isOver: () => boolean,
 ): Promise<void> {
-  let isExcused = false;
-  for (let runs = 0; runs < MAX_RUNS; runs++) {
-    isExcused = site.kernels.some(
-      (each) => each !== kernel && each.phase !== 'closed' && !each.canLeave,
-    );
-    if (await kernel.run(steps, isOver)) return;
-  }
-  const usableOn = (gpu: number): number => site.machine.usableOn(gpu);
-  const isTrapped =
-    day.people[kernel.session]!.isPinned &&
-    day.gpusMb.some((_, gpu) => usableOn(gpu) > usableOn(kernel.process.gpu));
-  assert.ok(isExcused || isTrapped, `a cell of ${kernel.session} keeps failing`);
+  for (let runs = 0; runs < MAX_RUNS; runs++) if (await kernel.run(steps, isOver)) return;
+  assert.ok(kernel.mayFailAgain(), `a cell of ${kernel.session} keeps failing`);
 }
 
 /** Lives the day here. A person whose cell waits falls behind, and catches up later. */
@@ -82,7 +76,7 @@ async function liveHere(day: Day): Promise<Site> {
       if (person !== kernel.session || steps === undefined) continue;
       const end = day.actions.findIndex((each, index) => index > at && each.person === person);
       await site.until(() => reached >= at);
-      await insist(site, day, kernel, steps, () => reached >= end);
+      await insist(kernel, steps, () => reached >= end);
     }
     await site.until(() => day.people[kernel.session]!.isScript || reached === day.actions.length);
     kernel.close();
@@ -94,7 +88,10 @@ async function liveHere(day: Day): Promise<Site> {
 test('a day that fits as plain processes is left alone, and in any other everybody finishes', async () => {
   const failures: string[] = [];
   const reached = new Map<string, number>();
-  for (const seed of seedsWith(SEEDS, REGRESSIONS)) {
+  // The seeds that have found faults are extreme days, so they come first and count for no cap.
+  const seeds = [...seedsWith(SEEDS, REGRESSIONS)];
+  for (const seed of [...seeds.slice(SEEDS), ...seeds.slice(0, SEEDS)]) {
+    if (seed === seeds[0]) excuses.reset();
     const day = REGRESSIONS.includes(seed) ? randomDay(seed) : withOtherCode(randomDay(seed), seed);
     try {
       const fits = await inVirtualTime(() => fitsPlainly(day));
@@ -102,10 +99,13 @@ test('a day that fits as plain processes is left alone, and in any other everybo
       const kinds = new Set(seen.map((each) => each.split(' ')[0]!));
       for (const each of [fits ? 'fits' : 'crowded', ...kinds, ...new Set(counted)])
         reached.set(each, (reached.get(each) ?? 0) + 1);
-      // A move away from a training is for speed, not for memory.
       if (fits)
         assert.ok(
-          [...kinds].every((kind) => kind === 'move'),
+          kinds.size === 0 ||
+            excuses.applies({
+              'a notebook moves away from a training on a day that fits':
+                kinds.size === 1 && kinds.has('move'),
+            }),
           `it fits, but: ${seen}`,
         );
     } catch (error) {
@@ -114,6 +114,9 @@ test('a day that fits as plain processes is left alone, and in any other everybo
     }
   }
   console.log('days:', JSON.stringify(Object.fromEntries(reached)));
+  console.log('reasons:', [...Reasons.given].join(', '));
+  excuses.check(SEEDS, 'days');
+  checkSuspensionExcuses();
   assert.ok(failures.length === 0, failures.join('\n'));
   if (SEEDS >= 75)
     for (const each of [

@@ -22,7 +22,9 @@ import { configFor } from '../../sim/policy-file.ts';
 import { seedCount } from '../seeds.ts';
 import { SuspensionsServe } from '../support/suspensions-serve.ts';
 import type { Day, MemoryStep, Person } from './day.ts';
-import { CONTEXT_MB, Machine, OutOfMemory, TorchProcess } from './machine.ts';
+import { excuses } from './excuses.ts';
+import { Machine, OutOfMemory, TorchProcess } from './machine.ts';
+import { Reasons, type Truth } from './reasons.ts';
 
 const TICK_MS = 250;
 const YIELD_MS = 2_000;
@@ -63,6 +65,7 @@ export class Site {
   /** Further events that a batch of days should reach. They disturb nobody. */
   readonly counted: string[] = [];
   readonly #serving = new SuspensionsServe();
+  readonly #reasons = new Reasons();
   #measured = '';
   #ticked: Promise<void> | undefined;
 
@@ -155,7 +158,24 @@ export class Site {
     assert.ok(performance.now() < MAX_DAY_MS, 'somebody never finishes');
     for (const kernel of this.kernels) await kernel.tick();
     this.heartbeat();
+    this.#checkReasons();
     this.#ticked = undefined;
+  }
+
+  #checkReasons(): void {
+    const { core, machine } = this;
+    const truths = this.kernels
+      .filter(({ phase }) => phase !== 'closed')
+      .map((each) => each.truth());
+    this.#reasons.check(
+      core.state.queue.inOrder().map((cell) => [cell, core.whyWaits(cell)]),
+      truths,
+      {
+        canPark: this.kernels.every((each) => each.phase === 'closed' || each.survivesParking),
+        timeSliceMs: core.state.config.timeSliceMs,
+        usableOn: (gpu) => machine.shownUsableOn(gpu),
+      },
+    );
   }
 
   claimOf({ execution }: Pick<Execute, 'execution'>): MemoryClaim | undefined {
@@ -195,12 +215,17 @@ export class Kernel {
   #cell = 0;
   #endedCell = 0;
   #gpu = -1;
+  /** the GPU for which the agent is making room, or -1 */
+  #orderedGpu = -1;
   #run: Pick<Execute, 'execution' | 'ticket'> | undefined;
   #room: Room | undefined;
   /** By kernel: the memory that the agent had booked when it granted this kernel's latest lease. */
   #bookedMb = new Map<string, number>();
-  /** The latest refusal is one of the limits that the manual names. */
-  #isKnownLimit = false;
+  /** The latest allocation that failed for good: on which GPU, and the size that it would have made. */
+  #refusal = { gpu: -1, needMb: 0, isNearMiss: false, stuckMb: [0], waitingMb: 0 };
+  #isInCell = false;
+  #promisedMb = 0;
+  #latest: Pick<Truth, 'is'> & { since: number } = { is: 'idle', since: 0 };
   /** The model that the next process loads. */
   #savedMb = 0;
 
@@ -280,6 +305,58 @@ export class Kernel {
     return (await cuda.measure()).reason === '';
   }
 
+  /** Call at every tick. */
+  truth(): Truth {
+    const { session, process, phase, canLeave } = this;
+    const isReturning = this.orders.some(({ kind }) => kind === 'resume-execution');
+    const isStopped = phase === 'idle' || phase === 'suspended' || this.devices.awaitedMb() > 0;
+    const hasTurn = this.#orderedGpu !== -1 || isReturning || !isStopped;
+    const is = this.#isInCell ? (hasTurn ? 'running' : 'queued') : 'idle';
+    if (is !== this.#latest.is) this.#latest = { is, since: performance.now() };
+    const [gpu = -1] = [this.#orderedGpu, phase === 'idle' ? process.gpu : this.#gpu].filter(
+      (id) => id !== -1,
+    );
+    const forMs = performance.now() - this.#latest.since;
+    return {
+      session,
+      gpu,
+      heldMb: gpu === -1 ? 0 : process.mbOn(gpu),
+      promisedMb: this.#promisedMb,
+      is,
+      forMs,
+      canLeave,
+    };
+  }
+
+  /** Whether the manual allows that this kernel's repeated cell has failed again. */
+  mayFailAgain(): boolean {
+    const { machine } = this.#site;
+    const { gpu, needMb, stuckMb } = this.#refusal;
+    const reachable = this.#person.isPinned ? [gpu] : [...machine.memoryMb.keys()];
+    const isTooSmall = needMb > machine.usableOn(gpu);
+    return excuses.applies({
+      'a repeat of a pinned notebook fails on a GPU that is too small for it':
+        this.#person.isPinned === true && this.process.gpu === gpu && isTooSmall,
+      'a repeat fails beside a stuck notebook, and no GPU that it can reach has room':
+        stuckMb.some(Boolean) &&
+        reachable.every((id) => needMb + stuckMb[id]! > machine.usableOn(id)),
+    });
+  }
+
+  #isOn(gpu: number): boolean {
+    return this.process.mbOn(gpu) > 0 || (this.#isInCell && this.#gpu === gpu);
+  }
+
+  #mayFailToLoad(): boolean {
+    const { gpu, needMb, stuckMb, waitingMb, isNearMiss } = this.#refusal;
+    const keptMb = stuckMb[gpu]! + waitingMb;
+    return excuses.applies({
+      'variables do not load in a library that cannot ask, and only just fit': isNearMiss,
+      'variables do not load beside a stuck notebook, or a waiting cell that cannot be parked':
+        keptMb > 0 && needMb + keptMb > this.#site.machine.usableOn(gpu),
+    });
+  }
+
   /** Tells the scheduler of an allocation that waits, as the gateway does at a heartbeat. */
   reportWait(): void {
     if (this.#run === undefined) return;
@@ -319,11 +396,11 @@ export class Kernel {
       repeat: this.#repeats.repeatOf(code),
       ...fields,
     });
+    this.#isInCell = true;
     const { execution, ticket } = await this.#start();
     const startedAt = performance.now();
     this.#run = { execution, ticket };
     this.#room = undefined;
-    this.#isKnownLimit = false;
     const isFine = await this.#execute(steps);
     if (isFine && this.#person.idlesInCell) {
       site.post({ kind: 'cell-prompted', session, on: true });
@@ -340,6 +417,7 @@ export class Kernel {
     const isHopeless = this.#room === 'too-large' && !devices.hasRoomierGpu();
     this.#repeats.ended(code, isFine || isHopeless ? 'fine' : 'lacked-memory');
     this.phase = 'idle';
+    this.#isInCell = false;
     this.#describe();
     devices.release(this.#cell);
     site.heartbeat();
@@ -367,8 +445,10 @@ export class Kernel {
         return true;
       } catch (error) {
         if (!(error instanceof OutOfMemory)) throw error;
-        if (!this.#isKnownLimit)
-          assert.is(this.#savedMb, 0, `${this.session} failed for the memory that it gave`);
+        assert.ok(
+          this.#savedMb === 0 || this.#mayFailToLoad(),
+          `${this.session} failed for the memory that it gave`,
+        );
         this.#note('error');
         return false;
       } finally {
@@ -387,7 +467,10 @@ export class Kernel {
       const order = this.orders
         .splice(0, this.orders.findIndex(({ kind }) => kind === 'execute') + 1)
         .pop() as Execute;
-      if (await this.#lease(devicesIn(order.devices), this.#site.claimOf(order))) return order;
+      const isLeased = await this.#lease(devicesIn(order.devices), this.#site.claimOf(order));
+      this.#orderedGpu = -1;
+      this.#latest = { is: 'running', since: performance.now() };
+      if (isLeased) return order;
       this.#note('yield');
       this.phase = 'idle';
       this.devices.release(this.#cell);
@@ -396,6 +479,8 @@ export class Kernel {
   }
 
   async #lease(gpus: number[], claim: MemoryClaim | undefined): Promise<boolean> {
+    this.#promisedMb = claim?.needMb ?? 0;
+    this.#orderedGpu = gpus[0]!;
     const asked = { shared: claim !== undefined, vramMb: 0, claim, isAssigned: true };
     for (let until = performance.now() + YIELD_MS; performance.now() < until; ) {
       const taken = this.devices.take(this.#cell, gpus, asked);
@@ -487,6 +572,8 @@ export class Kernel {
       else site.post({ kind: 'suspension-refused', ...run, why: canPark ? 'busy' : 'unparkable' });
     } else if (order.kind === 'resume-execution') {
       const claim = site.claimOf(order);
+      this.#promisedMb = claim?.needMb ?? 0;
+      this.#latest = { is: 'running', since: performance.now() };
       if (this.phase !== 'suspended') devices.endWait(claim);
       else if (devices.reclaim(this.#cell, claim) === undefined) return false;
       else if (!(await this.#enter())) {
@@ -529,28 +616,47 @@ export class Kernel {
   #checkRefusal(mb: number): void {
     const { machine, guard, kernels } = this.#site;
     const { gpus, processes } = guard.gpus.view([this.#gpu]);
+    const others = kernels.filter((each) => each !== this && each.phase !== 'closed');
+    const needMb = this.process.mbOn(this.#gpu) + mb;
     const isNearMiss =
       !this.asksForRoom && mb <= machine.shownFreeOn(this.#gpu) + this.#unforeseenMb();
-    const isBlocked = this.#room === 'refused' && kernels.some((each) => !each.canLeave);
-    this.#isKnownLimit = isNearMiss || isBlocked;
-    // Until a cell has ended, the host does not know the size of a context.
-    if (!this.asksForRoom || (mb === CONTEXT_MB && gpus[0]!.contextMb === undefined)) return;
-    const ownMb = this.process.mbOn(this.#gpu);
-    if (kernels.every((each) => each.survivesParking))
-      assert.ok(ownMb + mb > machine.usableOn(this.#gpu), `${this.session} failed for a neighbour`);
+    const stuckMb = machine.memoryMb.map((_, gpu) =>
+      others.reduce((sum, each) => sum + (each.canLeave ? 0 : each.process.mbOn(gpu)), 0),
+    );
+    const waiting = others.filter(
+      (each) => each.canLeave && !each.survivesParking && each.process.isWaiting,
+    );
+    const waitingMb = waiting.reduce((sum, each) => sum + each.process.mbOn(this.#gpu), 0);
+    const marginMb = this.process.gpu === -1 ? UNUSABLE_MB : 0;
+    this.#refusal = { gpu: this.#gpu, needMb: needMb + marginMb, isNearMiss, stuckMb, waitingMb };
+    if (needMb > machine.usableOn(this.#gpu)) return;
+    const isExcused = excuses.applies({
+      'a library that cannot ask for room fails for a neighbour': !this.asksForRoom,
+      'a CUDA context fails before the host has measured one':
+        this.process.gpu === -1 && gpus[0]!.contextMb === undefined,
+    });
+    if (isExcused) return;
+    assert.ok(
+      excuses.applies({
+        'an allocation fails where a process on its GPU cannot be parked': [this, ...others].some(
+          (each) => !each.survivesParking && each.#isOn(this.#gpu),
+        ),
+      }),
+      `${this.session} failed for a neighbour`,
+    );
     let freeMb = machine.freeOn(this.#gpu);
-    for (const { session, process, canLeave } of kernels.filter(
-      (each) => each !== this && each.phase !== 'closed',
-    )) {
+    for (const { session, process, canLeave } of others) {
       const running = processes.find(({ kernel, claim }) => kernel === `${session}` && claim);
       const heldMb = process.mbOn(this.#gpu);
       if (running !== undefined) freeMb -= Math.max(0, occupiedMb(running) - heldMb);
       else if (heldMb > 0 && !guard.gpus.isLeasing(`${session}`))
         freeMb += canLeave ? heldMb : process.cacheMb;
     }
-    // The agent asks neighbours only if a context would fit with its margin.
-    if (this.process.gpu === -1) freeMb -= UNUSABLE_MB;
-    assert.ok(freeMb < mb, `${this.session} was refused ${mb} MB that idle neighbours could give`);
+    assert.ok(
+      freeMb < mb ||
+        excuses.applies({ 'a CUDA context would fit, but not its margin': freeMb < mb + marginMb }),
+      `${this.session} was refused ${mb} MB that idle neighbours could give`,
+    );
   }
 
   close(): void {

@@ -8,6 +8,7 @@ import { devicesOf } from '../../core/state/host.ts';
 import type { Nomination } from '../../core/state/plan.ts';
 import { isAvailable, isUsable } from '../../core/state/session.ts';
 import type { State } from '../../core/state/state.ts';
+import { Excuses } from './excuses.ts';
 
 interface Suspension {
   readonly claimant: Execution;
@@ -19,12 +20,13 @@ interface Suspension {
   /** The size of each process on the host, as the scheduler knew it then. */
   readonly sizesMb: ReadonlyMap<number, number>;
   readonly parked: Set<number>;
+  readonly refused: Set<number>;
   /** The cells that already had their GPUs on the host then, and only waited for a container. */
   readonly allocated: ReadonlySet<number>;
 }
 
 /** The reasons for which a cell may not start although others were suspended for it. */
-const EXCUSES: Record<string, (state: State, suspension: Suspension) => boolean> = {
+const EXCUSES = {
   'its host or GPU has failed, or is drained': ({ hosts }, { nomination: { plan, gpus } }) => {
     const { state, isSuspect, excludedDevices } = hosts[plan.host]!;
     return state !== 'up' || isSuspect || (excludedDevices & gpus) !== 0;
@@ -39,7 +41,8 @@ const EXCUSES: Record<string, (state: State, suspension: Suspension) => boolean>
       nomination.plan.replica >= session.replicas.length
     );
   },
-  'a victim was not parked': (_state, { nomination, parked }) =>
+  'its host has refused to suspend a victim': (_state, { refused }) => refused.size > 0,
+  'a victim has ended before it was parked': (_state, { nomination, parked }) =>
     parked.size < nomination.victims.length,
   'a long cell without GPUs keeps its process there': ({ now, hosts, runs }, { nomination }) =>
     runs!.on(nomination.plan.host).some(({ need, container, executedAt, ranOn }) => {
@@ -51,9 +54,27 @@ const EXCUSES: Record<string, (state: State, suspension: Suspension) => boolean>
     }),
   'a process is larger than was known': ({ hosts }, { nomination, sizesMb }) =>
     hosts[nomination.plan.host]!.processes.some(
-      ({ container, keptMb }) => keptMb > (sizesMb.get(container) ?? 0),
+      // A parked process counts wherever it was, since all share the host's memory for parking.
+      ({ container, keptMb, devices, state }) =>
+        keptMb > (sizesMb.get(container) ?? 0) &&
+        ((devices & nomination.gpus) !== 0 || state === 'parked'),
     ),
-};
+} satisfies Record<string, (state: State, suspension: Suspension) => boolean>;
+
+/** How often each excuse may apply in 100 suspensions, over all runs of this process. */
+const excuses = new Excuses<keyof typeof EXCUSES>({
+  'its host or GPU has failed, or is drained': 2,
+  'its kernel or quota no longer lets it run there': 10,
+  'its host has refused to suspend a victim': 70,
+  'a victim has ended before it was parked': 1,
+  'a long cell without GPUs keeps its process there': 0.5,
+  'a process is larger than was known': 0.5,
+});
+let suspensions = 0;
+
+export function checkSuspensionExcuses(): void {
+  excuses.check(suspensions, 'suspensions');
+}
 
 /**
  * Checks that a suspension serves the cell that it was made for: that cell keeps its nomination
@@ -64,9 +85,10 @@ export class SuspensionsServe {
 
   /** Call after each step of the scheduler. Throws if the property is violated. */
   after(state: State, event: Event, effects: readonly Effect[]): void {
-    if (event.kind === 'execution-parked')
-      for (const { nomination, parked } of this.#open)
-        if (nomination.victims.includes(event.ticket)) parked.add(event.ticket);
+    if (event.kind === 'execution-parked' || event.kind === 'suspension-refused')
+      for (const { nomination, parked, refused } of this.#open)
+        if (nomination.victims.includes(event.ticket))
+          (event.kind === 'execution-parked' ? parked : refused).add(event.ticket);
     if (state.inBatch) return;
     this.#open = this.#open.filter((each) => isOpen(state, each));
     for (const effect of effects)
@@ -81,6 +103,7 @@ export class SuspensionsServe {
       const allocated = state.executions.slots.filter(
         (each) => each.state === 'container-wait' && each.host === nomination.plan.host,
       );
+      suspensions++;
       this.#open.push({
         claimant,
         id,
@@ -89,6 +112,7 @@ export class SuspensionsServe {
         at: state.now,
         sizesMb,
         parked: new Set(),
+        refused: new Set(),
         allocated: new Set(allocated.map((each) => each.id)),
       });
     }
@@ -112,7 +136,11 @@ function isOpen(state: State, suspension: Suspension): boolean {
   if (claimant.id !== id || claimant.waitingSince !== since) return false;
   if (claimant.nomination === nomination) return true;
   assert.ok(
-    Object.values(EXCUSES).some((excuse) => excuse(state, suspension)),
+    excuses.applies(
+      Object.fromEntries(
+        Object.entries(EXCUSES).map(([name, holds]) => [name, holds(state, suspension)]),
+      ),
+    ),
     `at ${state.now}, session ${claimant.session} lost the GPUs that a suspension at ${at} freed for it`,
   );
   return false;

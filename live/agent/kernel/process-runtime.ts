@@ -459,7 +459,7 @@ export class ProcessRuntime implements KernelRuntime {
   /** The cell has replied, but its `idle` is missing: the connection for outputs may be closed. */
   async #checkOutputs(kernel: BareKernel, header: Uint8Array): Promise<void> {
     if (await kernel.publishes()) return;
-    const text = `[nbos] Outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.\n`;
+    const text = `NotebookOS: outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.\n`;
     this.#options.events.message('iopub', lossNote(text, header, 'nbos'));
     await kernel.subscribeAgain();
   }

@@ -1,7 +1,9 @@
 // time-limit: 600 s
+
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { FIRST_SEED, seedCount, seedsWith } from '../../seeds.ts';
+import { checkSuspensionExcuses } from '../../support/suspensions-serve.ts';
 import { inVirtualTime } from '../../virtual-time.ts';
 import { type Extra, type Site, Swarm } from './swarm/swarm.ts';
 
@@ -164,5 +166,7 @@ test('a seed repeats its run', async () => {
     for (const site of ['old', 'new'] as const)
       assert.equal(await live(seed, site), await live(seed, site));
 });
+
+test('few suspensions fail to serve the cell that they were made for', checkSuspensionExcuses);
 
 test.run();
