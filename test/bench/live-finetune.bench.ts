@@ -12,7 +12,8 @@ const ROUNDS = Number(process.env['NBOS_BENCH_ROUNDS'] ?? 3);
 const CELL_MS = 600_000;
 const THINK_MS = 2_000;
 /** DistilBERT with random weights, 268 MB, so that nothing is downloaded. */
-const MAKE = `from transformers import DistilBertConfig, DistilBertForSequenceClassification as Model
+const MAKE = `
+from transformers import DistilBertConfig, DistilBertForSequenceClassification as Model
 Model(DistilBertConfig()).save_pretrained('model')`;
 const TRAIN = `
 model.train()
@@ -26,7 +27,8 @@ const CELLS = {
   imports: `import numpy as np, pandas as pd, torch
 from transformers import DistilBertForSequenceClassification`,
   data: `rng = np.random.default_rng(0)
-frame = pd.DataFrame({'text': [f'review {n}' for n in range(2000)], 'label': rng.integers(2, size=2000)})
+texts = [f'review {n}' for n in range(2000)]
+frame = pd.DataFrame({'text': texts, 'label': rng.integers(2, size=2000)})
 tokens = torch.tensor(rng.integers(30_000, size=(2000, 32)))
 labels = torch.tensor(frame.label.to_numpy())`,
   model: `model = DistilBertForSequenceClassification.from_pretrained('model')

@@ -143,7 +143,11 @@ export async function showCell(given: Arguments): Promise<void> {
     onOutput: (output) => printer.add(output),
   });
   conclude(given, { kernel: kernel.id, ...resultOf(id, cell, printer) }, printer);
-  await new NotebookWriter(client, kernel.id, undefined, (text) => printer.note(text)).update();
+  const writer = new NotebookWriter(client, kernel.id, undefined, (text) => printer.note(text));
+  await writer.update().catch((error: unknown) => {
+    if (!(error instanceof NbosError)) throw error;
+    printer.note(`the notebook is not up to date: ${error.message}.`);
+  });
 }
 
 function conclude(

@@ -1,9 +1,18 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import {
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { runningFolder } from '../../../live/client/running.ts';
-import { unwritable, writeWholeFile } from '../../../traces/files/output.ts';
+import { makeFolder, unwritable, writeWholeFile } from '../../../traces/files/output.ts';
 import type { NotebookCell } from '../inspect/notebook-text.ts';
 
 /** What `nbos exec` remembers, between its commands, about one kernel's cells for a notebook. */
@@ -44,12 +53,35 @@ const MAX_AGE_MS = 90 * 86_400_000;
 const MAX_LOCK_MS = 150_000;
 const LOCK_POLL_MS = 20;
 
-function journalPath(kernel: string): string {
-  return join(dirname(runningFolder()), 'cells', `${encodeURIComponent(kernel)}.json`);
+/** The places for a kernel's journal. A coding agent's sandbox often allows only the second. */
+function journalPaths(kernel: string): [usual: string, temporary: string] {
+  const name = `${encodeURIComponent(kernel)}.json`;
+  const temporary = join(tmpdir(), `nbos-cells-${process.getuid?.() ?? 0}`);
+  return [join(dirname(runningFolder()), 'cells', name), join(temporary, name)];
+}
+
+/** Whether no other user can have put the file there. */
+function isInOwnFolder(path: string): boolean {
+  const folder = lstatSync(dirname(path), { throwIfNoEntry: false });
+  return folder?.isDirectory() === true && folder.uid === (process.getuid?.() ?? folder.uid);
 }
 
 export function hasJournal(kernel: string): boolean {
-  return existsSync(journalPath(kernel));
+  const [usual, temporary] = journalPaths(kernel);
+  return existsSync(usual) || (existsSync(temporary) && isInOwnFolder(temporary));
+}
+
+async function lockJournal(kernel: string): Promise<[string, () => Promise<void>]> {
+  const [usual, temporary] = journalPaths(kernel);
+  if (existsSync(temporary) && isInOwnFolder(temporary)) return [temporary, await lock(temporary)];
+  try {
+    return [usual, await lock(usual)];
+  } catch (error) {
+    if ((error as NbosError).code !== 'file-unwritable' || existsSync(usual)) throw error;
+    makeFolder(dirname(temporary), 0o700);
+    if (!isInOwnFolder(temporary)) throw error;
+    return [temporary, await lock(temporary)];
+  }
 }
 
 /**
@@ -61,8 +93,7 @@ export async function withJournal(
   kernel: string,
   use: (journal: Journal) => Promise<void> | void,
 ): Promise<void> {
-  const path = journalPath(kernel);
-  const unlock = await lock(`${path}.lock`);
+  const [path, unlock] = await lockJournal(kernel);
   try {
     const journal = readJournal(path);
     try {
@@ -102,7 +133,8 @@ function removeOld(folder: string): void {
 }
 
 /** An empty LevelDB provides a lock that is released however the command ends. */
-async function lock(folder: string): Promise<() => Promise<void>> {
+async function lock(path: string): Promise<() => Promise<void>> {
+  const folder = `${path}.lock`;
   const { ClassicLevel } = await import('classic-level');
   for (const deadline = performance.now() + MAX_LOCK_MS; performance.now() < deadline; ) {
     try {

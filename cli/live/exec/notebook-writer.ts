@@ -3,7 +3,7 @@ import type { AdminClient } from '../../../live/client/admin-client.ts';
 import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
 import { isUnfinished } from '../inspect/kept-outputs.ts';
 import type { NotebookFile } from '../inspect/notebook-file.ts';
-import { codeCell, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
+import { asStored, codeCell, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
 import { textOf } from '../inspect/outputs-text.ts';
 import {
   type AppendedEntry,
@@ -107,7 +107,8 @@ export class NotebookWriter {
       else if (place !== undefined) {
         const write = (notebook: NotebookText): boolean => {
           const at = indexOfSent(notebook, sent);
-          if (at >= 0 && record.count > 0) notebook.setOutputs(at, record.count, outputs);
+          if (at >= 0 && record.count > 0)
+            notebook.setOutputs(at, record.count, outputs.map(asStored));
           return at >= 0;
         };
         if (!(await file.change(write)))

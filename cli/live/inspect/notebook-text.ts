@@ -67,7 +67,7 @@ export class NotebookText {
   }
 
   setOutputs(at: number, count: number, outputs: readonly unknown[]): void {
-    const fields = { execution_count: count === 0 ? null : count, outputs: outputs.map(stored) };
+    const fields = { execution_count: count === 0 ? null : count, outputs };
     const part = this.#parts[at]!;
     for (const [name, value] of Object.entries(fields)) {
       const json = this.#json(value, 3);
@@ -118,13 +118,13 @@ export function codeCell(
     execution_count: count,
     id,
     metadata: {},
-    outputs: outputs.map(stored),
+    outputs: outputs.map(asStored),
     source: linesOf(code),
   };
 }
 
 /** Jupyter sorts an output's keys, and stores texts as lines, which keeps diffs small. */
-function stored(output: unknown): unknown {
+export function asStored(output: unknown): unknown {
   const split = (isText: RegExp, fields: object): [string, unknown][] =>
     Object.entries(fields)
       .sort(([a], [b]) => (a < b ? -1 : 1))

@@ -1,3 +1,4 @@
+import { NbosError } from '../../../core/errors.ts';
 import { inBackground } from '../../async/background.ts';
 import { within } from '../../async/within.ts';
 import { SLOW_BYTES_PER_MS } from '../../limits.ts';
@@ -68,7 +69,7 @@ export class Successor {
     const { table, process, make, ensure, verifyStaying } = this.#deps;
     const grant = this.#grant;
     const loadIn = async (mayBePreloaded: boolean): Promise<[KernelRuntime, ApplyResult]> => {
-      if (grant !== this.#grant) throw new Error('the undo has ended');
+      if (grant !== this.#grant) throw new NbosError('change-refused', 'the undo has ended');
       this.#stop();
       const runtime = make(mayBePreloaded);
       this.#runtime = runtime;

@@ -1,6 +1,9 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { isInEffect } from '../../../cli/live/exec/cell-journal.ts';
+import { hasJournal, isInEffect, withJournal } from '../../../cli/live/exec/cell-journal.ts';
 import { FoldedText } from '../../../cli/live/exec/folded-text.ts';
 import { codeCell, NotebookText } from '../../../cli/live/inspect/notebook-text.ts';
 
@@ -23,7 +26,7 @@ for (const [layout, newline] of Object.entries({ compact: '', Unix: '\n ', Windo
     notebook.setOutputs(1, 7, [OUTPUT]);
     assert.is(notebook.text.split(ODD).length, 4);
     const { outputs, execution_count } = JSON.parse(notebook.text).cells[1];
-    assert.equal([outputs, execution_count], [[{ ...OUTPUT, text: ['a\n', 'b'] }], 7]);
+    assert.equal([outputs, execution_count], [[OUTPUT], 7]);
   });
 
 test('a first cell is laid out as Jupyter would', () => {
@@ -55,6 +58,22 @@ test('an undo of an undo brings back the cells of the state that it returns to',
     [1, 2, 6],
     [1, 4],
   ]);
+});
+
+test('commands take turns with a journal, also where the state directory is closed', async () => {
+  const top = mkdtempSync(join(tmpdir(), 'nbos-journal-'));
+  writeFileSync(join(top, 'nbos'), 'no directory');
+  Object.assign(process.env, { XDG_STATE_HOME: top, TMPDIR: top });
+  try {
+    assert.not(hasJournal('k'));
+    const add = (count: number) =>
+      withJournal('k', ({ undos }) => void undos.push({ count, to: 0 }));
+    await Promise.all([1, 2, 3].map(add));
+    assert.ok(hasJournal('k'));
+    await withJournal('k', ({ undos }) => assert.is(undos.length, 3));
+  } finally {
+    rmSync(top, { recursive: true });
+  }
 });
 
 function folded(...pieces: string[]): string {
