@@ -55,7 +55,7 @@ test('config lists internal options only with --all and --json', async () => {
 
 test('config shows options, for people and for machines', async () => {
   const table = await works(['config', '--defaults']);
-  assert.match(table, /^replicas\s+replicas\s+1\s+code\s+\(nbos up: 3\)/m);
+  assert.match(table, /^hosts\s+hosts\s+32\s+code\s+\(nbos up: 1\)/m);
   assert.match(table, /^maxCellMs .*0: never \(a whole number\s+from\s+0 ms\)$/m);
   assert.match(table, /^Times in ms may be given as a duration such as 250ms/m);
   for (const value of ['littles-law', 'colab', 'host-loss', 'maxHosts', 'sjf'])
