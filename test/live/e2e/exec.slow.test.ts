@@ -282,7 +282,7 @@ check('a cell right after a large one can be undone, or is told that it cannot',
   assert.equal([size.stdout, size.stderr.includes('undone')], ['300\n', false]);
   await run('more = bytearray(b"a") * (150 * 2**20)');
   const warned = await run('import sys; print("ran", file=sys.stderr)');
-  assert.match(warned.stderr, /NotebookOS: the variables take 450 MB.*400 MB.*%keep.*\nran\n$/);
+  assert.match(warned.stderr, /NotebookOS: the variables take 450 MB.*400 MB.*%keep.*^ran$/ms);
   await run('%keep all');
   assert.not.match((await run('pass')).stderr, 'undone');
   await works(['shutdown', 'large.ipynb', '--delete']);
