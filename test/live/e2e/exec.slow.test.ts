@@ -279,12 +279,12 @@ check('a cell right after a large one can be undone, or is told that it cannot',
   gate.open();
   assert.match((await run('%undo')).stdout, 'Restored: data');
   const size = await run('len(data) >> 20');
-  assert.equal([size.stdout, size.stderr.includes('undone')], ['300\n', false]);
+  assert.equal([size.stdout, size.stderr.includes('cannot be undone')], ['300\n', false]);
   await run('more = bytearray(b"a") * (150 * 2**20)');
   const warned = await run('import sys; print("ran", file=sys.stderr)');
   assert.match(warned.stderr, /NotebookOS: the variables take 450 MB.*400 MB.*%keep.*^ran$/ms);
   await run('%keep all');
-  assert.not.match((await run('pass')).stderr, 'undone');
+  assert.not.match((await run('pass')).stderr, 'cannot be undone');
   await works(['shutdown', 'large.ipynb', '--delete']);
 });
 
