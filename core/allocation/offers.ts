@@ -201,11 +201,13 @@ export function reachable(
 ): Candidate[] {
   const homes = candidates.filter(({ isMove }) => !isMove);
   const mayMove = homes.length === candidates.length || leaveAt(state, cell, homes) <= state.now;
-  const isAdmitted = (each: Candidate): boolean =>
-    (overflowAt(state, cell, each) ?? 0) <= state.now;
   return (mayMove ? candidates : homes).filter(
-    (each) => isAdmitted(each) && !isFullerThanHome(state, cell, each, homes),
+    (each) => isAdmitted(state, cell, each) && !isFullerThanHome(state, cell, each, homes),
   );
+}
+
+export function isAdmitted(state: State, cell: Execution, candidate: Candidate): boolean {
+  return (overflowAt(state, cell, candidate) ?? 0) <= state.now;
 }
 
 /** Whether running cells alone leave too little, so that planning a handover would be wasted. */

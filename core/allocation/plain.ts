@@ -6,13 +6,17 @@ import { processIn } from '../state/gpu.ts';
 import { gpuUseOf } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import { type Candidate, isOpenTo, sizeMb } from './candidates.ts';
-import { type Offer, sharedPlan } from './offers.ts';
+import { type Offer, reachable, sharedPlan } from './offers.ts';
 
 /**
  * The GPU that a person picks where nothing schedules: the process's own, or for a new process the
  * emptiest. Only after an out-of-memory error does the person wait until a GPU shows enough room.
  */
-export function plainOffer(state: State, cell: Execution, candidates: readonly Candidate[]): Offer {
+export function plainOffers(
+  state: State,
+  cell: Execution,
+  candidates: readonly Candidate[],
+): Offer[] {
   const { peakMb, roomyRuns } = gpuUseOf(state.sessions[cell.session]!);
   const needMb = roomyRuns > 0 ? peakMb : 0;
   const freeMb = ({ host, gpu, proc }: Candidate): number => roomMb(host, gpu, proc);
@@ -22,10 +26,16 @@ export function plainOffer(state: State, cell: Execution, candidates: readonly C
   const usable =
     homes.length > 0 ? homes : candidates.filter((each) => each.isMove && isUsable(each));
   const candidate = minBy(usable, (each) => [-freeMb(each), each.host.gpus[each.gpu]!.cells]);
-  if (candidate === undefined)
-    return { candidate: candidates[0]!, readyAt: Infinity, cause: 'stuck' };
+  if (candidate === undefined) {
+    const useful = reachable(state, cell, candidates);
+    return candidates.map((each) => ({
+      candidate: each,
+      readyAt: Infinity,
+      cause: useful.includes(each) ? 'stuck' : 'before-move',
+    }));
+  }
   const plan = sharedPlan(candidate, { needMb, spareMb: 0 });
-  return { candidate, readyAt: state.now, cause: 'in-line', plan };
+  return [{ candidate, readyAt: state.now, cause: 'in-line', plan }];
 }
 
 /**

@@ -15,15 +15,15 @@ import {
 } from './candidates.ts';
 import {
   busyMs,
+  isAdmitted,
   isFullerThanHome,
   leaveAt,
   leavingMs,
   type Offer,
   offerAt,
-  reachable,
   shortageAt,
 } from './offers.ts';
-import { plainOffer } from './plain.ts';
+import { plainOffers } from './plain.ts';
 import { policyChoice } from './policy-choice.ts';
 
 /** Plans for a cell that shares a GPU. */
@@ -35,10 +35,10 @@ export function planSharedGpu(
 ): Plan | Wait {
   const isPlain = state.config.gpuSharing === 'plain';
   const offers = isPlain
-    ? [plainOffer(state, cell, candidates)]
+    ? plainOffers(state, cell, candidates)
     : offersFor(state, cell, candidates);
   const ready = offers.filter(({ readyAt }) => readyAt <= state.now);
-  if (ready.length === 0) return waitAmong(state, cell, candidates, offers);
+  if (ready.length === 0) return waitAmong(state, cell, offers);
   const hasNoChoice = ready.length === 1 && hasBuiltInChoice(state);
   if (isPlain || cell.state === 'suspended' || hasNoChoice) return ready[0]!.plan!;
   const offer = policyChoice(state, cell, ready);
@@ -46,17 +46,13 @@ export function planSharedGpu(
 }
 
 /** The wait of a cell for which no offer is ready. Its cause is that of the most promising GPU. */
-function waitAmong(
-  state: State,
-  cell: Execution,
-  candidates: readonly Candidate[],
-  offers: readonly Offer[],
-): Wait {
+function waitAmong(state: State, cell: Execution, offers: readonly Offer[]): Wait {
   const first = minBy(offers, ({ readyAt }) => [readyAt])!;
   const timer =
     first.readyAt === Infinity ? undefined : { host: first.candidate.host.id, at: first.readyAt };
-  const useful = reachable(state, cell, candidates);
-  const gpus = useful.reduce((bits, { gpu }) => bits | (1 << gpu), 0);
+  let gpus = 0;
+  for (const { candidate, cause } of offers)
+    if (cause !== 'before-move' && isAdmitted(state, cell, candidate)) gpus |= 1 << candidate.gpu;
   const { cause, candidate } = minBy(
     offers,
     ({ candidate: { isMove, host, gpu, proc }, readyAt, cause }) => [

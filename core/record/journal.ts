@@ -127,7 +127,14 @@ export interface JournalEffects {
  * Serializes the effects of one event for the journal's hash, against which a replay is checked.
  */
 export function hashedText(effects: readonly Effect[]): string {
-  return `${JSON.stringify(effects.filter(({ kind }) => kind !== 'fact'))}\n`;
+  const decided = effects.filter(({ kind }) => kind !== 'fact');
+  const hasWait = decided.some((each) => each.kind === 'reply' && each.execution.wait);
+  return `${JSON.stringify(decided, hasWait ? withoutExplanation : undefined)}\n`;
+}
+
+/** A cancelled cell's reply holds its `Wait`. The cause is no decision, and 0.7.0 hashed none. */
+function withoutExplanation(key: string, value: unknown): unknown {
+  return key === 'wait' && value ? { ...value, cause: undefined, shortage: undefined } : value;
 }
 
 /**
