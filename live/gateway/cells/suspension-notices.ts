@@ -64,7 +64,8 @@ export class SuspensionNotices {
     if (execution === undefined || turn?.pause === undefined) return [];
     const ms = loop.now() - suspendedSince(cell, execution);
     const report = execution.state === 'suspended' ? loop.core.whyWaits(execution) : undefined;
-    const holders = report?.cause === 'running-cells' ? ' that other cells hold' : '';
+    const isForCells = report?.cause === 'running-cells' || report?.cause === 'waiting-cell';
+    const holders = isForCells ? ' that other cells hold' : '';
     let since = `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
     if (isForMemory(execution))
       since = `NotebookOS: waiting ${secondsIn(ms)} so far for GPU memory${holders}.`;
