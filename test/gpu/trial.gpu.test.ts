@@ -54,7 +54,7 @@ onPretend(
 onPretend(test, 'without a compiler, all say that asking for room is off', async () => {
   const folder = scratchFolder();
   const path = process.env['PATH'];
-  writeFileSync(join(folder, 'cc'), '#!/bin/sh\necho none >&2; exit 127\n', { mode: 0o755 });
+  writeFileSync(join(folder, 'cc'), '#!/bin/sh\necho none >&2; exit 1\n', { mode: 0o755 });
   process.env['PATH'] = `${folder}:${path}`;
   const lab = await Lab.up();
   const { system } = lab.host;
