@@ -25,6 +25,13 @@ import functools, operator, os, time
 from ctypes import CDLL, PyDLL, byref, c_size_t, c_uint64, c_void_p
 cuda = CDLL('libcuda.so.1')
 
+def cuMemAllocUnseen(*args):
+    """Managed memory from the driver itself, past the stand-in, which would mark the process."""
+    paths = {line.split()[-1] for line in open('/proc/self/maps') if '/libcuda.so' in line}
+    [driver] = [each for each in map(CDLL, paths) if not hasattr(each, 'nbos_is_used')]
+    return driver.cuMemAllocManaged(*args)
+cuda.cuMemAllocUnseen = cuMemAllocUnseen
+
 def allocate(mb, call='cuMemAlloc_v2'):
     context = c_void_p()
     assert cuda.cuInit(0) == cuda.cuDevicePrimaryCtxRetain(byref(context), 0) == 0
@@ -189,7 +196,7 @@ test('no checkpoint is tried on a kernel with managed memory', async () => {
 });
 
 onPretend(parking, "a job's failed checkpoint restores the kernel, which is warned", async () => {
-  await notebook.printed(`gpu.allocate(1)\n${job('managed', 'cuMemAllocManaged')}`);
+  await notebook.printed(`gpu.allocate(1)\n${job('managed', 'cuMemAllocUnseen')}`);
   const evicted = host.evict();
   await untilStatusHas('"stuck"');
   const code = `# nbos: gpus=0\nassert gpu.cuda.cuCtxSynchronize() == 0; ${finish('managed')}
