@@ -24,7 +24,10 @@ class Room:
 
 
 def offer_room(socket: str, folder: str) -> None:
-    """Call before the environment of the start is remembered, so that this counts as no change."""
+    """Call before the environment of the start is remembered, so that this counts as no change.
+
+    The links go into `folder`, which an account or a container must be able to write.
+    """
     # Children do not inherit the descriptor through which a kernel reaches its directories.
     socket, folder = (each.replace('/proc/self/', f'/proc/{os.getpid()}/')
                       for each in (socket, folder))

@@ -109,7 +109,7 @@ def handle_setup(content):
         search_user_site()
         add_startup_folder()
         if content.get('gpuRoom'):
-            offer_room(content['gpuRoom'], HELPER.directory)
+            offer_room(content['gpuRoom'], os.path.join(HELPER.directory, 'spool'))
         mark_descendants(content.get('tree') or {})
         if content.get('isTemporary'):
             confine(os.path.join(HELPER.directory, 'spool'))
