@@ -19,6 +19,7 @@ import type { UserGroups } from '../kernel/users/user-groups.ts';
 import type { PackagesOrder } from './make-packages.ts';
 
 const SETPRIV = ['/usr/bin/setpriv', '/bin/setpriv'];
+const BASH = '/bin/bash';
 const PACKAGES_MS = 45_000;
 /** Environment variables of the agent that refer to root's own resources. */
 const OF_ROOT = /^(XDG_|TMPDIR$|IPYTHONDIR$|JUPYTER_DATA_DIR$|MPLCONFIGDIR$|DISPLAY$)/;
@@ -27,6 +28,14 @@ const OF_ROOT = /^(XDG_|TMPDIR$|IPYTHONDIR$|JUPYTER_DATA_DIR$|MPLCONFIGDIR$|DISP
  * directories can stay closed to all accounts.
  */
 const [SOCKETS, STATE] = ['/proc/self/fd/3', '/proc/self/fd/4'];
+/**
+ * Closes all other descriptors before an account gets them. LevelDB opens the Raft log without
+ * O_CLOEXEC, and neither Node nor dash can close a child's descriptors above 9.
+ */
+const CLOSE_OTHERS = [
+  'for each in /proc/self/fd/*; do each=${each##*/}; ((each > 4)) && exec {each}>&-; done',
+  'exec "$@"',
+].join('; ');
 
 /**
  * Starts kernels for an agent that runs as root. Each kernel runs as the Unix account that the
@@ -137,6 +146,7 @@ function commandOf({ uid, gid, groups }: Account, { argv, env, cwd, reached }: P
   if (odd !== undefined)
     throw new NbosError('kernel-failed', `the kernelspec's variable "${odd}" has no usable name`);
   const script = [
+    'unset SHLVL',
     ...names.map((name, at) => `export ${name}="$NBOS_${at}"; unset NBOS_${at}`),
     'cd "$1" 2>/dev/null || cd "$2" 2>/dev/null; shift 2; exec "$@"',
   ];
@@ -147,22 +157,23 @@ function commandOf({ uid, gid, groups }: Account, { argv, env, cwd, reached }: P
   ];
   const limited = ['--inh-caps=-all', '--no-new-privs'];
   const shell = ['/bin/sh', '-c', script.join('; '), 'sh', cwd, reached[0] || '/'];
+  const closing = [BASH, '--norc', '-c', CLOSE_OTHERS, 'bash'];
   return {
-    argv: [findSetpriv(), ...ids, ...limited, '--', ...shell, ...argv],
+    argv: [...closing, findSetpriv(), ...ids, ...limited, '--', ...shell, ...argv],
     env: Object.fromEntries(names.map((name, at) => [`NBOS_${at}`, env[name]!])),
   };
 }
 
 /**
- * Returns the path of the `setpriv` program.
+ * Returns the path of the `setpriv` program, and checks that Bash is there too.
  * @throws NbosError kernel-failed
  */
 export function findSetpriv(): string {
   const path = SETPRIV.find(existsSync);
-  if (path !== undefined) return path;
+  if (path !== undefined && existsSync(BASH)) return path;
   throw new NbosError(
     'kernel-failed',
-    'this host has no setpriv, which starts kernels as their accounts',
-    'Install util-linux, or run kernels in containers.',
+    `this host has no ${path === undefined ? 'setpriv' : BASH}, which starts kernels as their accounts`,
+    'Install util-linux and bash, or run kernels in containers.',
   );
 }

@@ -22,6 +22,9 @@ async function askForRoom(server: Server, flags: string): Promise<void> {
     assert.match(await server.cell(ann, `tiny.step()\n${code}`), 'ann got 6000');
     await server.until(IS_PARKED);
   }
+  const openFiles = await server.cell(ann, '!ls -l /proc/$PPID/fd/');
+  assert.match(openFiles, 'socket:');
+  assert.not.match(openFiles, '/MANIFEST-', "the kernel has inherited the agent's Raft log");
 }
 
 testWithPart(test, missingServer, "a cell and its script get room under their user's account", () =>
