@@ -8,7 +8,7 @@ import type {
 import { noteKept } from '../gpus/processes.ts';
 import type { Reason } from '../reasons.ts';
 import { type Execution, isLeasedLate } from '../state/execution.ts';
-import { processIn } from '../state/gpu.ts';
+import { hasCuda, processIn } from '../state/gpu.ts';
 import { devicesOf, type Host } from '../state/host.ts';
 import { release } from '../state/ledger.ts';
 import { markHost } from '../state/marks.ts';
@@ -166,8 +166,11 @@ export function awaitMemory(state: State, event: MemoryAwaited): void {
   const { turn, session, cell, need, ranOn } = execution;
   const runsShared = execution.claim !== undefined && turn.pause === undefined;
   if (execution.state === 'running' && runsShared) {
-    const devices = devicesOf(execution);
     const proc = processIn(state.hosts[ranOn]!, execution.container);
+    // A host refuses a planned move that would lose a value. The cell must then wait for the GPU
+    // that it really has, or it would be resumed at once, again and again.
+    const devices =
+      hasCuda(proc) && proc!.cards.length === 1 ? proc!.devices : devicesOf(execution);
     // PyTorch empties its cache before it waits for memory, so no cache is left to free. The
     // process is in the middle of a cell, so it can be parked but not restarted.
     if (proc !== undefined) Object.assign(proc, { cacheMb: undefined, canRestart: false });

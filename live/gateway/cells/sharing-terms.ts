@@ -19,7 +19,9 @@ export class SharingTerms {
     if (kernel.isJob) return jobSharingOf(submit) ?? { wholeGpus: true };
     if (wantsWholeGpus(kernel.meta, submit)) return { wholeGpus: true };
     const repeat = this.#repeats.get(kernel)?.repeatOf(sourceOf(submit).code);
-    return { ...(repeat && { repeat }), ...(this.#leaving.has(kernel) && { leavesGpu: true }) };
+    // The interrupted cell may have left a value that cannot be saved.
+    const leaves = this.#leaving.has(kernel) && kernel.holds === '';
+    return { ...(repeat && { repeat }), ...(leaves && { leavesGpu: true }) };
   }
 
   answered({ sharesGpus, sessions }: State, kernel: LiveKernel, cell: Cell): void {

@@ -78,8 +78,16 @@ export class SuspensionNotices {
       ];
     if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
     if (report === undefined) return [since, 'It is giving way to another notebook.'];
-    const why = waitReason(report, table.bySession(execution.session)!, hosts);
-    return [since, why, this.#shouldStartAgain(execution) ? FREE_GPU_ADVICE : ''].filter(Boolean);
+    const kernel = table.bySession(execution.session)!;
+    const why = waitReason(report, kernel, hosts);
+    return [since, why, this.#aboutFreeGpu(kernel, execution)].filter(Boolean);
+  }
+
+  #aboutFreeGpu({ holds, session }: LiveKernel, execution: Execution): string {
+    if (this.#shouldStartAgain(execution)) return FREE_GPU_ADVICE;
+    const { core } = this.#options.loop;
+    const isKept = holds !== '' && core.shouldStartAgain(execution, (each) => each === session);
+    return isKept ? `It cannot move to the free GPU, because its process must stay: ${holds}.` : '';
   }
 
   /** Whether the notice under the cell says that the cell is suspended. */

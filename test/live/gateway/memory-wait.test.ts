@@ -14,6 +14,7 @@ import {
   stopKit,
   until,
 } from './control-plane-kit.ts';
+import { FakeGpus } from './fake-gpus.ts';
 
 const test = virtualSuite('a cell that waits in an allocation');
 const USES_GPU = '# reaches 1 cards\n';
@@ -122,6 +123,40 @@ for (const [when, timeSliceMs] of [
     assert.is.not(bob.gpu(), ann.gpu());
     assert.is(kit.controlPlane.loop.core.state.queue.size, 0);
   });
+
+test('that has left an unsaved value is told why it stays', async () => {
+  const { bob, cell } = await besideIdleGpu(3_600_000);
+  await kit.controlPlane.kernels.interrupt(bob.id);
+  await bob.client.reply(cell);
+  Object.assign(kit.controlPlane.table.get(bob.id)!.report, { pinned: ['batches: a generator'] });
+  const home = bob.gpu();
+  bob.client.run(`${USES_GPU}slow 8000000 7000`, { cellId: 'a' });
+  await pause(10_000);
+  assert.is(bob.gpu(), home);
+  assert.match(texts(bob.client).at(-1)!, /cannot move to the free GPU.*batches: a generator/);
+});
+
+test('waits for the GPU on which its host has kept it, and not for the planned one', async () => {
+  const { ann, bob, cell } = await besideIdleGpu(3_600_000);
+  await kit.controlPlane.kernels.interrupt(bob.id);
+  await bob.client.reply(cell);
+  const { use } = FakeGpus.prototype;
+  FakeGpus.prototype.use = function (host, kernel, _, isResumed) {
+    use.call(this, host, kernel, [ann.gpu()], isResumed);
+  };
+  try {
+    bob.client.run(`${USES_GPU}slow 8000000 7000`);
+    await pause(10_000);
+  } finally {
+    FakeGpus.prototype.use = use;
+  }
+  const { queue, executions } = kit.controlPlane.loop.core.state;
+  assert.is(queue.size, 1);
+  assert.equal(
+    executions.slots.flatMap((each) => each?.suspensions || []),
+    [1],
+  );
+});
 
 test('ends at an interrupt, and suspends nobody for that', async () => {
   const { bob, client, cell } = await crowded();
