@@ -33,7 +33,7 @@ const [SOCKETS, STATE] = ['/proc/self/fd/3', '/proc/self/fd/4'];
  * O_CLOEXEC, and neither Node nor dash can close a child's descriptors above 9.
  */
 const CLOSE_OTHERS = [
-  'for each in /proc/self/fd/*; do each=${each##*/}; ((each > 4)) && exec {each}>&-; done',
+  `for each in /proc/self/fd/*; do each=\${each##*/}; ((each > 4)) && exec {each}>&-; done`,
   'exec "$@"',
 ].join('; ');
 
