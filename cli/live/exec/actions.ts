@@ -12,8 +12,9 @@ import {
 import { connect, connectToKernel } from '../inspect/inspect-actions.ts';
 import { isUnfinished, readOutputs } from '../inspect/kept-outputs.ts';
 import { CellPrinter } from './cell-printer.ts';
+import { CellQueue } from './cell-queue.ts';
 import { CellRunner, logsCommand, type Result, resultOf } from './cell-runner.ts';
-import { type ChosenCell, choiceOf, chosenCells } from './chosen-cells.ts';
+import { type ChosenCell, choiceOf } from './chosen-cells.ts';
 import { namedNotebook } from './named-notebook.ts';
 import { kernelOf } from './notebook-kernel.ts';
 import { NotebookWriter } from './notebook-writer.ts';
@@ -56,21 +57,25 @@ export async function execCode(given: Arguments): Promise<void> {
   }
   const choice = textOf(given, 'cells');
   const writes = choice !== undefined || isSet(given, 'append');
-  // Reading first also refuses a damaged file before any code has run.
-  const notebook = writes ? await namedNotebook(client, name, onNote).read() : undefined;
-  const cells = choice === undefined ? [{ code }] : chosenCells(notebook!, choice, name);
-  if (cells.length === 0) printer.note(`--cells ${choice}: ${name} has no code there.`);
   const writer = new NotebookWriter(client, kernel, isFile(name) ? name : undefined, onNote);
+  if (writes) await writer.catchUp();
+  const file = namedNotebook(client, name, onNote);
+  // Reading first also refuses a damaged file before any code has run.
+  const notebook = writes ? await file.read() : undefined;
+  const queue = choice === undefined ? undefined : new CellQueue(file, notebook!, choice, onNote);
+  let cell: ChosenCell | undefined = queue ? queue.take() : { code };
+  if (cell === undefined) printer.note(`--cells ${choice}: ${name} has no code there.`);
   const run = new CellRunner({ given, client, kernel, printer, writer, writes });
   const results: (Result & { cell: number | undefined })[] = [];
   let stop = '';
-  for (const [at, cell] of cells.entries()) {
-    if (at > 0) printer.nextCell();
-    const result = await run.run(cell, at === 0 ? firstId : newCellId());
+  for (; cell !== undefined; cell = queue?.take()) {
+    if (results.length > 0) printer.nextCell();
+    const result = await run.run(cell, results.length === 0 ? firstId : newCellId());
     results.push({ ...result, cell: cell.place && cell.place.at + 1 });
+    await queue?.reread();
     const goesOn = result.state === 'ok' || (result.state === 'error' && cell.mayFail);
     if (goesOn && !result.hasExited && !run.isInterrupted) continue;
-    stop = stopText(name, cell, result, cells.slice(at + 1));
+    stop = stopText(name, cell, result, queue?.rest ?? []);
     break;
   }
   const last = results.at(-1) ?? { id: firstId, state: 'ok', count: 0 };
@@ -78,8 +83,9 @@ export async function execCode(given: Arguments): Promise<void> {
   const ran = choice && results.map(({ cell, id, state, count }) => ({ cell, id, state, count }));
   const state = isComplete ? 'ok' : last.state;
   conclude(given, { kernel, ...last, state, ...(ran && { cells: ran }) }, printer);
+  queue?.noteMissed();
   if (stop !== '') printer.note(stop);
-  if (run.isInterrupted && (process.exitCode === 1 || results.length < cells.length))
+  if (run.isInterrupted && (process.exitCode === 1 || queue?.rest.length))
     process.exitCode = INTERRUPTED;
   if (isSet(given, 'detach') && isUnfinished(last)) process.exitCode = 0;
 }

@@ -8,7 +8,7 @@ import {
   statSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { runningFolder } from '../../../live/client/running.ts';
@@ -69,6 +69,25 @@ function isInOwnFolder(path: string): boolean {
 export function hasJournal(kernel: string): boolean {
   const [usual, temporary] = journalPaths(kernel);
   return existsSync(usual) || (existsSync(temporary) && isInOwnFolder(temporary));
+}
+
+/** The kernels that were sent cells for this notebook whose results are not written yet. */
+export function kernelsWithSentCells(notebook: string): string[] {
+  return journalPaths('').flatMap((example) => {
+    const folder = dirname(example);
+    if (!existsSync(folder) || !isInOwnFolder(example)) return [];
+    return readdirSync(folder).flatMap((name) => {
+      if (!name.endsWith('.json')) return [];
+      try {
+        const journal = JSON.parse(readFileSync(join(folder, name), 'utf8')) as Journal;
+        const hasSent = journal.notebook === notebook && journal.sent.length > 0;
+        return hasSent ? decodeURIComponent(basename(name, '.json')) : [];
+      } catch {
+        // A damaged journal is reported when its own kernel is used.
+        return [];
+      }
+    });
+  });
 }
 
 async function lockJournal(kernel: string): Promise<[string, () => Promise<void>]> {

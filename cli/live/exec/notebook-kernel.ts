@@ -5,6 +5,7 @@ import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
 import { CREATE_MS } from '../../../live/client/remote-kernel.ts';
 import { notebookAt } from '../../../live/files/notebook-identity.ts';
+import { languageInfoOf } from '../../../live/jupyter/language-info.ts';
 import { unwritable } from '../../../traces/files/output.ts';
 import { onServer, REMOTE } from './named-notebook.ts';
 
@@ -19,6 +20,14 @@ interface Content {
 interface Place {
   request: object;
   content: Content | undefined;
+  /** For a notebook that this command has created, whose kernelspec is not known yet. */
+  created?: { folder: string; setMetadata(metadata: object): Promise<void> | void } | undefined;
+}
+
+interface Joined {
+  id: string;
+  /** of the kernelspec */
+  name: string;
 }
 
 interface Wish {
@@ -32,11 +41,40 @@ interface Wish {
  */
 export async function kernelOf(client: AdminClient, name: string, wish: Wish): Promise<string> {
   if (!name.endsWith('.ipynb')) return ownKernelWithId(client, name);
-  const { request, content } = name.startsWith(REMOTE)
+  const place = name.startsWith(REMOTE)
     ? await placeOnServer(client, name, wish)
     : await placeHere(name, wish);
+  const kernel = await joinKernel(client, name, place, wish);
+  await place.created?.setMetadata(await metadataOf(client, kernel.name, place.created.folder));
+  return kernel.id;
+}
+
+/** A notebook's metadata as Jupyter writes it. Without it, JupyterLab asks for a kernel. */
+async function metadataOf(client: AdminClient, name: string, folder: string): Promise<object> {
+  const url = `/api/kernelspecs/${encodeURIComponent(name)}?near=${encodeURIComponent(folder)}`;
+  const { spec } = await client
+    .json<{ spec: { display_name: string; language: string } }>(url)
+    .catch((error: unknown) => {
+      if (!(error instanceof HttpFailure)) throw error;
+      // The gateway leaves out a user's own Python environments if it cannot list them in time.
+      return { spec: { display_name: name, language: 'python' } };
+    });
+  const { display_name, language } = spec;
+  return { kernelspec: { display_name, language, name }, language_info: languageInfoOf(language) };
+}
+
+function emptyText(metadata: object): string {
+  return `${JSON.stringify({ ...EMPTY_NOTEBOOK, metadata }, null, 1)}\n`;
+}
+
+async function joinKernel(
+  client: AdminClient,
+  name: string,
+  { request, content }: Place,
+  wish: Wish,
+): Promise<Joined> {
   const join = (spec: string) =>
-    client.json<{ id: string; name: string }>('/nbos/kernels/join', {
+    client.json<Joined>('/nbos/kernels/join', {
       method: 'POST',
       body: { ...request, name: spec },
       timeoutMs: CREATE_MS,
@@ -45,7 +83,7 @@ export async function kernelOf(client: AdminClient, name: string, wish: Wish): P
   // Notebooks that were saved on a laptop name its default kernelspec, or our relay.
   const spec = typeof named === 'string' && named !== 'nbos' ? named : '';
   try {
-    return (await join(spec)).id;
+    return await join(spec);
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     // A gateway without the route takes its last word for the id of a kernel.
@@ -55,7 +93,7 @@ export async function kernelOf(client: AdminClient, name: string, wish: Wish): P
   const kernel = await join('');
   if (spec !== 'python3')
     wish.onNote(`the server has no kernelspec ${spec}, so ${name} runs in ${kernel.name}.`);
-  return kernel.id;
+  return kernel;
 }
 
 /** Administrators see everybody's kernels, and must not run code in another's by a slip. */
@@ -74,9 +112,10 @@ async function ownKernelWithId(client: AdminClient, start: string): Promise<stri
 
 async function placeHere(name: string, { mayCreate }: Wish): Promise<Place> {
   const path = resolve(name);
-  if (mayCreate && !existsSync(path))
+  const isNew = mayCreate && !existsSync(path);
+  if (isNew)
     try {
-      writeFileSync(path, `${JSON.stringify(EMPTY_NOTEBOOK, null, 1)}\n`, { flag: 'wx' });
+      writeFileSync(path, emptyText({}), { flag: 'wx' });
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw unwritable(path, error);
     }
@@ -88,7 +127,17 @@ async function placeHere(name: string, { mayCreate }: Wish): Promise<Place> {
       `--create makes it. For a notebook on the server, write ${REMOTE}USER/${posix.basename(name)}.`,
     );
   const env = { JPY_SESSION_NAME: path, KERNEL_WORKING_DIR: dirname(path) };
-  return { request: { env, notebook }, content: contentOf(path) };
+  const setMetadata = (metadata: object): void => {
+    try {
+      // Another command may have added a cell while the kernel was starting.
+      if (readFileSync(path, 'utf8') === emptyText({}))
+        writeFileSync(path, emptyText(metadata), { flag: 'r+' });
+    } catch (error) {
+      throw unwritable(path, error);
+    }
+  };
+  const created = isNew ? { folder: dirname(path), setMetadata } : undefined;
+  return { request: { env, notebook }, content: contentOf(path), created };
 }
 
 function contentOf(path: string): Content | undefined {
@@ -116,8 +165,15 @@ async function placeOnServer(client: AdminClient, name: string, wish: Wish): Pro
       `the server has no notebook ${path}`,
       'Give its path as JupyterLab shows it, or add --create.',
     );
-  await client.send(url, { method: 'PUT', body: { type: 'notebook', content: EMPTY_NOTEBOOK } });
-  return { request: { path }, content: undefined };
+  const save = (content: object) =>
+    client.send(url, { method: 'PUT', body: { type: 'notebook', content } });
+  await save(EMPTY_NOTEBOOK);
+  const setMetadata = async (metadata: object): Promise<void> => {
+    const { content } = await client.json<{ content: Content }>(url);
+    await save({ ...content, metadata: { ...metadata, ...content.metadata } });
+  };
+  const created = { folder: posix.dirname(path), setMetadata };
+  return { request: { path }, content: undefined, created };
 }
 
 function tooOld({ url }: AdminClient): NbosError {

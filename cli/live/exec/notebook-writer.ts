@@ -10,6 +10,7 @@ import {
   hasJournal,
   isInEffect,
   type Journal,
+  kernelsWithSentCells,
   type SentEntry,
   withJournal,
 } from './cell-journal.ts';
@@ -20,6 +21,8 @@ import type { Outcome } from './sent-cell.ts';
 const MAX_ARRIVAL_MS = 60_000;
 /** Our notes to the user begin so. They are about one run, and are no output of the notebook. */
 const NOTE_LINES = /^NotebookOS: .*\n?/gm;
+
+const UNDO_HINT = 'Its changes to variables stay. To make them match the file, run %undo.';
 
 type OwnCell = Outcome & { id: string };
 
@@ -52,6 +55,49 @@ export class NotebookWriter {
       journal.notebook = fullName(this.#name!);
       journal.sent.push({ ...cell, sentAt: Date.now() });
     });
+  }
+
+  /** Call before a command writes. Brings the file up to date, and names the cells that it lacks. */
+  async catchUp(): Promise<void> {
+    const name = this.#name!;
+    if (!hasJournal(this.#kernel)) return this.#giveUpOnEarlierKernels(name);
+    await this.update();
+    await withJournal(this.#kernel, async (journal) => {
+      if (journal.appended.length === 0) return;
+      const notebook = await namedNotebook(this.#client, name, this.#note).read();
+      // Without ids, an edited cell looks like a missing one.
+      if (!notebook.hasCellIds) return;
+      const gone = journal.appended.filter(
+        (entry) => entry.outside === undefined && indexOfAppended(notebook, entry) < 0,
+      );
+      if (gone.length === 0) return;
+      journal.appended = journal.appended.filter((entry) => !gone.includes(entry));
+      this.#note(
+        `${name} has lost ${counted(gone.length, 'appended cell')}, perhaps through "Overwrite" in JupyterLab. The variables still have the effects of:\n${gone.map(({ code }) => code).join('\n\n')}`,
+      );
+    });
+  }
+
+  /** Call when the kernel is shut down. Names the cells that will never be written. */
+  async giveUp(): Promise<void> {
+    if (!hasJournal(this.#kernel)) return;
+    await withJournal(this.#kernel, ({ notebook, sent }) => {
+      for (const { code, place } of sent.splice(0))
+        this.#note(
+          place === undefined
+            ? `this cell is not added to ${notebook}, because its kernel was shut down before the result was written:\n${code}`
+            : `the output of cell ${place.at + 1} is not written to ${notebook}, because its kernel was shut down.`,
+        );
+    });
+  }
+
+  /** A kernel can also be shut down in JupyterLab, or for being idle. */
+  async #giveUpOnEarlierKernels(name: string): Promise<void> {
+    const earlier = kernelsWithSentCells(fullName(name));
+    const { kernels = [] } = earlier.length > 0 ? await this.#client.status() : {};
+    for (const kernel of earlier)
+      if (!kernels.some(({ id }) => id === kernel))
+        await new NotebookWriter(this.#client, kernel, name, this.#note).giveUp();
   }
 
   /** Writes what has ended since the last command. `own` is the cell that this command has run. */
@@ -117,7 +163,9 @@ export class NotebookWriter {
           );
       } else if (!isOk) this.#note(`${what} has failed, so it is not added to ${file.name}.`);
       else if (isOwn && own.hasExited)
-        this.#note(`the cell is not added to ${file.name}, where exit() would end the kernel.`);
+        this.#note(
+          `the cell is not added to ${file.name}, where exit() would end the kernel. ${UNDO_HINT}`,
+        );
       else {
         const { count } = record;
         const restarts = isOwn ? journal.restarts : restartsOfOthers;

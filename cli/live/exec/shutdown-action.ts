@@ -1,8 +1,9 @@
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import { type Arguments, demandedText, isSet, printResult } from '../../arguments.ts';
+import { type Arguments, demandedText, isSet, printNote, printResult } from '../../arguments.ts';
 import { connect } from '../inspect/inspect-actions.ts';
 import { kernelOf } from './notebook-kernel.ts';
+import { NotebookWriter } from './notebook-writer.ts';
 
 /**
  * `nbos shutdown`: stops the caller's kernel of a notebook, with its detached cells. It finds the
@@ -19,7 +20,21 @@ export async function shutDown(given: Arguments): Promise<void> {
   });
   const keptDays = (await client.status()).kernels.find(({ id }) => id === kernel)?.keptDays;
   const deletes = isSet(given, 'delete');
+  const note = (text: string): void => printNote(given, `NotebookOS: ${text}`);
+  const noteFailure = (error: unknown): void => {
+    if (!(error instanceof NbosError)) throw error;
+    note(`the notebook is not up to date: ${error.message}.`);
+  };
+  // The results of cells that have ended since their command left go with the kernel.
+  const writer = new NotebookWriter(
+    client,
+    kernel,
+    name.endsWith('.ipynb') ? name : undefined,
+    note,
+  );
+  await writer.update().catch(noteFailure);
   await client.shutDown(kernel, deletes);
+  await writer.giveUp().catch(noteFailure);
   const kept = keptDays ? `are kept for ${counted(keptDays, 'day')}` : 'are not kept';
   const text = `${name}: shut down; its variables ${deletes ? 'are deleted' : kept}`;
   printResult(given, text, { kernel });

@@ -1,5 +1,6 @@
 import { FEATURE } from '../../api/notebook-status.ts';
 import { parseObject } from '../../jupyter/fields.ts';
+import { languageInfoOf } from '../../jupyter/language-info.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { answerOf, statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -84,20 +85,12 @@ function numberOf(value: unknown): number {
 /** Content of a kernel_info_reply, as far as the kernelspec tells. */
 function infoOf(language: string): object {
   const isPython = language === 'python';
-  const python = {
-    mimetype: 'text/x-python',
-    file_extension: '.py',
-    pygments_lexer: 'ipython3',
-    codemirror_mode: { name: 'ipython', version: 3 },
-    nbconvert_exporter: 'python',
-  };
-  const other = { mimetype: 'text/plain', file_extension: '.txt' };
   return {
     status: 'ok',
     protocol_version: '5.3',
     implementation: isPython ? 'ipython' : language,
     implementation_version: '',
-    language_info: { name: language, version: isPython ? '3' : '', ...(isPython ? python : other) },
+    language_info: languageInfoOf(language),
     banner: 'NotebookOS: a process is started for each cell.',
     help_links: [],
     debugger: false,

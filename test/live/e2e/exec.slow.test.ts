@@ -294,6 +294,7 @@ check('exit() ends only the cell, and a script that fails fails the command', as
   const left = await run('x = 1\ntry: exit()\nexcept Exception: pass\nx = 2', '--append');
   assert.is(left.status, 0);
   assert.match(left.stderr, /^NotebookOS: exit\(\) has ended the cell.*\n.*not added.*\n$/);
+  assert.match(left.stderr, 'run %undo');
   assert.equal(sourcesIn('exit.ipynb'), []);
   const failed = await run('x += 2; quit(3); x = 0');
   assert.equal([failed.status, /SystemExit: 3/.test(failed.stderr)], [1, true]);
@@ -359,6 +360,81 @@ check('a save in JupyterLab during a cell is kept, also if the command has left'
       ['', 'late'],
     ],
   );
+});
+
+check('a shutdown writes the appended cells that have ended, and names the others', async () => {
+  const name = 'afresh.ipynb';
+  const detach = async (code: string): Promise<{ kernel: string; id: string }> =>
+    JSON.parse(await works(['exec', name, '--create', '--append', code, '--detach', '--json']));
+  const [first, never] = [gateIn(top), gateIn(top)];
+  const { kernel, id } = await detach(first.waits);
+  await detach(`unfinished = 1\n${never.waits}`);
+  first.open();
+  await system.until('the first has ended', async () => {
+    const cells = await system.json<CellRecord[]>(`/nbos/kernels/${kernel}/cells`);
+    return cells.some(({ msgId, state }) => msgId === id && state === 'ok');
+  });
+  const { stderr } = await nbos(['shutdown', name, '--delete']);
+  assert.equal(sourcesIn(name), [first.waits]);
+  assert.match(stderr, /is not added to .*afresh.ipynb.*\nunfinished = 1/);
+  const next = await detach(`elsewhere = 1\n${never.waits}`);
+  await system.json(`/api/kernels/${next.kernel}?final`, { method: 'DELETE' });
+  const all = await nbos(['exec', name, '--cells', 'all']);
+  assert.match(all.stderr, /is not added to .*\nelsewhere = 1/);
+  assert.not.match(all.stderr, 'unfinished');
+});
+
+check('--create names the kernelspec and the language', async () => {
+  for (const name of ['named.ipynb', 'server:far-named.ipynb']) {
+    await works(['exec', name, '--create', '--append', 'x = 1']);
+    const text = readFileSync(join(workspace, name.replace('server:', '')), 'utf8');
+    const { kernelspec, language_info } = JSON.parse(text).metadata;
+    const { spec } = await system.json<{ spec: { display_name: string } }>(
+      '/api/kernelspecs/python3',
+    );
+    assert.equal(kernelspec, {
+      display_name: spec.display_name,
+      language: 'python',
+      name: 'python3',
+    });
+    assert.is(language_info.file_extension, '.py');
+    assert.is(await works(['exec', name, 'x']), '1\n');
+  }
+});
+
+check('--cells follows the edits that are saved while it runs', async () => {
+  const name = 'edited.ipynb';
+  for (const [choice, printed, missed] of [
+    ['all', 'one\nbegun\nnew\nadded\n', '1'],
+    ['2-4', 'begun\nnew\n', undefined],
+  ] as const) {
+    const gate = gateIn(top);
+    const slow = `print('begun')\n${gate.waits}`;
+    writeNotebook(name, ['print("one")', slow, 'print("deleted")', 'print("old")']);
+    const running = start(['exec', name, '--cells', choice]);
+    await running.shows('begun');
+    const [one, two, , four] = cellsIn(name);
+    const cells = [
+      { ...one, source: 'print("late")' },
+      two,
+      { ...four, source: 'print("new")' },
+      { ...four, id: 'added', source: 'print("added")' },
+    ];
+    writeFileSync(join(workspace, name), JSON.stringify({ cells, ...NOTEBOOK }));
+    gate.open();
+    const { status, stdout, stderr } = await running.ended;
+    assert.equal([status, stdout, shownIn(name)[2]], [0, printed, 'new']);
+    assert.match(stderr, 'was --cells 3: skipped');
+    assert.is(/Not run: --cells (.*)/.exec(stderr)?.[1], missed);
+  }
+});
+
+check('--append says once that an earlier appended cell was overwritten', async () => {
+  const append = (code: string) => nbos(['exec', 'lost.ipynb', '--create', '--append', code]);
+  await append('first = 1');
+  writeNotebook('lost.ipynb', ['# Mine']);
+  assert.match((await append('second = 2')).stderr, /has lost 1 appended cell.*\nfirst = 1\n/);
+  assert.not.match((await append('third = 3')).stderr, 'has lost');
 });
 
 for (const name of ['log.ipynb', 'server:far-log.ipynb'])

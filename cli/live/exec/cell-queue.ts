@@ -1,0 +1,89 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { NotebookFile } from '../inspect/notebook-file.ts';
+import type { NotebookText } from '../inspect/notebook-text.ts';
+import { type ChosenCell, choiceOf, chosenCells } from './chosen-cells.ts';
+
+/** The cells that `--cells` has yet to run. Follows the edits that somebody saves meanwhile. */
+export class CellQueue {
+  rest: ChosenCell[];
+  readonly #file: NotebookFile;
+  readonly #isAll: boolean;
+  readonly #note: (text: string) => void;
+  readonly #taken: ChosenCell[] = [];
+  /** all cells with code, as last read */
+  #known: ChosenCell[];
+  #hasChanged = false;
+
+  /** @throws NbosError usage */
+  constructor(
+    file: NotebookFile,
+    notebook: NotebookText,
+    choice: string,
+    onNote: (text: string) => void,
+  ) {
+    this.#file = file;
+    this.#isAll = choice === 'all';
+    this.#note = onNote;
+    this.#known = chosenCells(notebook, 'all', file.name);
+    this.rest = chosenCells(notebook, choice, file.name);
+  }
+
+  take(): ChosenCell | undefined {
+    const cell = this.rest.shift();
+    if (cell !== undefined) this.#taken.push(cell);
+    return cell;
+  }
+
+  /** Call after each cell. */
+  async reread(): Promise<void> {
+    const { name } = this.#file;
+    const now = chosenCells(await this.#file.read(), 'all', name);
+    if (isDeepStrictEqual(now, this.#known)) return;
+    this.#known = now;
+    this.#hasChanged = true;
+    const before = this.rest;
+    const last = this.#isAll ? find(this.#taken.at(-1)!, now) : undefined;
+    const hasRun = ({ place }: ChosenCell): boolean =>
+      place!.id !== undefined && this.#taken.some((each) => each.place!.id === place!.id);
+    this.rest = last
+      ? now.slice(now.indexOf(last) + 1).filter((cell) => !hasRun(cell))
+      : before.flatMap((cell) => find(cell, now) ?? []);
+    const gone = before.filter((cell) => find(cell, now) === undefined);
+    if (gone.length > 0)
+      this.#note(`${name} no longer has the code that was --cells ${choiceOf(gone)}: skipped.`);
+    const fresh = this.rest.filter((cell) => !before.some((each) => isSameCode(each, cell)));
+    if (fresh.length > 0)
+      this.#note(`${name} was edited. The new code is used for --cells ${choiceOf(fresh)}.`);
+  }
+
+  /** Call at the end. Names the cells that were edited or added too late for their turn. */
+  noteMissed(): void {
+    if (!this.#hasChanged) return;
+    const planned = [...this.#taken, ...this.rest];
+    const chosen = this.#isAll
+      ? this.#known
+      : this.#known.filter((cell) => planned.some((each) => find(each, this.#known) === cell));
+    const missed = chosen.filter((cell) => !planned.some((each) => isSameCode(each, cell)));
+    if (missed.length > 0)
+      this.#note(
+        `${this.#file.name} has code that was saved after its turn. Not run: --cells ${choiceOf(missed)}`,
+      );
+  }
+}
+
+/** The cell as it is now. Without ids, only its code identifies a cell, and the nearest is taken. */
+function find(cell: ChosenCell, now: readonly ChosenCell[]): ChosenCell | undefined {
+  const distance = ({ place }: ChosenCell): number => Math.abs(place!.at - cell.place!.at);
+  return now
+    .filter((each) => haveSameId(each, cell) ?? each.code === cell.code)
+    .sort((a, b) => distance(a) - distance(b))[0];
+}
+
+function isSameCode(a: ChosenCell, b: ChosenCell): boolean {
+  return a.code === b.code && haveSameId(a, b) !== false;
+}
+
+/** Undefined if a cell has no id. */
+function haveSameId({ place: a }: ChosenCell, { place: b }: ChosenCell): boolean | undefined {
+  return a!.id === undefined || b!.id === undefined ? undefined : a!.id === b!.id;
+}
