@@ -1,6 +1,7 @@
 import { hasTooManyValues, parseObject, readField } from './fields.ts';
 import type { JupyterMessage } from './message.ts';
 import { TerminalText } from './terminal-text.ts';
+import { WidgetBars } from './widget-bars.ts';
 
 /** A cell output in nbformat 4. */
 export type NotebookOutput =
@@ -63,14 +64,17 @@ export class FoldedOutputs {
    * comm_ids of the Output widgets that are capturing. Captured output shows only in the widget.
    */
   readonly #taking = new Set<string>();
+  #bars = new WidgetBars();
 
   /** Adds an iopub message of the cell. Messages that do not affect outputs are ignored. */
   add(message: JupyterMessage): void {
     const type = readField(message.header, 'msg_type') ?? '';
     if (type === 'comm_msg') this.#followWidget(message.content);
+    const bar = this.#bars.follow(type, message.content);
+    if (bar !== undefined) this.update(bar.update);
     if (!KINDS.has(type) || (this.#taking.size > 0 && type !== 'update_display_data')) return;
     const content = parseObject(message.content);
-    if (content !== undefined) this.addOutput(type, content);
+    if (content !== undefined) this.addOutput(type, this.#bars.adopt(content) ?? content);
     else if (hasTooManyValues(message.content)) this.#leftOut++;
   }
 
@@ -155,7 +159,7 @@ export class FoldedOutputs {
   /** An estimate of the memory that the outputs take. */
   get memoryBytes(): number {
     const items = this.#shown.length + this.#updates.size + this.#taking.size;
-    return this.#bytes + this.#updateBytes + items * ITEM_BYTES;
+    return this.#bytes + this.#updateBytes + this.#bars.memoryBytes + items * ITEM_BYTES;
   }
 
   /**
@@ -178,6 +182,7 @@ export class FoldedOutputs {
     const copy = new FoldedOutputs();
     for (const { type, content } of this.messages()) copy.addOutput(type, content);
     for (const id of this.#taking) copy.#taking.add(id);
+    copy.#bars = this.#bars.copy();
     return copy;
   }
 

@@ -1,9 +1,13 @@
+const CURSOR_UP = '\u001b[A';
 const PLAIN_LINES = /[^\r\b]*\n/y;
+/** Limits of the lines that nested progress bars return to. Beyond them, CURSOR_UP stays as text. */
+const MAX_LINES_UP = 32;
+const MAX_BAR_CHARS = 1_000;
 
 /**
  * Text as a terminal would show it: \r returns to the start of the line, \b goes back one
- * character, and later text overwrites. The current line is kept in a buffer, because overwriting
- * part of a string would copy all of it.
+ * character, ESC[A goes up one line, and later text overwrites. The current line is kept in a
+ * buffer, because overwriting part of a string would copy all of it.
  */
 export class TerminalText {
   #done: string[] = [];
@@ -12,15 +16,47 @@ export class TerminalText {
   #line = Buffer.alloc(0);
   #lineLength = 0;
   #column = 0;
+  /** The lines below the cursor, nearest first. */
+  readonly #below: string[] = [];
 
   get length(): number {
-    return this.#doneLength + this.#lineLength;
+    const below = this.#below.reduce((sum, line) => sum + 1 + line.length, 0);
+    return this.#doneLength + this.#lineLength + below;
   }
 
   write(text: string): void {
+    for (const [at, piece] of text.split(CURSOR_UP).entries()) {
+      if (at > 0 && !this.#goUp()) this.#over(CURSOR_UP);
+      this.#writeDown(piece);
+    }
+  }
+
+  #goUp(): boolean {
+    const last = this.#done.at(-1);
+    if (!last || this.#below.length === MAX_LINES_UP || this.#lineLength > MAX_BAR_CHARS)
+      return false;
+    const tail = last.slice(-MAX_BAR_CHARS, -1);
+    const line = tail.slice(tail.lastIndexOf('\n') + 1);
+    if (line.length === MAX_BAR_CHARS - 1) return false;
+    this.#done.pop();
+    if (last.length > line.length + 1) this.#done.push(last.slice(0, -line.length - 1));
+    this.#doneLength -= line.length + 1;
+    this.#below.unshift(this.#open());
+    this.#enter(line, Math.min(this.#column, line.length));
+    return true;
+  }
+
+  #enter(line: string, column: number): void {
+    this.#lineLength = 0;
+    this.#column = 0;
+    if (line !== '') this.#over(line);
+    this.#column = column;
+  }
+
+  #writeDown(text: string): void {
     let at = 0;
     while (at < text.length) {
-      if (this.#lineLength === 0) at += this.#plainLines(text, at);
+      if (this.#lineLength === 0 && this.#below.length === 0) at += this.#plainLines(text, at);
       const next = nextControl(text, at);
       if (next > at) this.#over(text.slice(at, next));
       if (next >= text.length) return;
@@ -59,8 +95,7 @@ export class TerminalText {
   #newLine(): void {
     this.#done.push(`${this.#open()}\n`);
     this.#doneLength += this.#lineLength + 1;
-    this.#lineLength = 0;
-    this.#column = 0;
+    this.#enter(this.#below.shift() ?? '', 0);
   }
 
   #open(): string {
@@ -69,13 +104,17 @@ export class TerminalText {
 
   /** Text that gives another terminal the same content and the same cursor. */
   withCursor(): string {
-    const back = this.#column < this.#lineLength ? `\r${this.#open().slice(0, this.#column)}` : '';
-    return this.toString() + back;
+    const up = CURSOR_UP.repeat(this.#below.length);
+    const back =
+      up !== '' || this.#column < this.#lineLength
+        ? `\r${this.#open().slice(0, this.#column)}`
+        : '';
+    return this.toString() + up + back;
   }
 
   toString(): string {
     this.#done = [this.#done.join('')];
-    return this.#done[0] + this.#open();
+    return this.#done[0] + [this.#open(), ...this.#below].join('\n');
   }
 }
 

@@ -1,6 +1,7 @@
 import { counted } from '../../../core/text.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
+import { isWidgetBar, WIDGET_VIEW } from '../../../live/jupyter/widget-bars.ts';
 import { isUnfinished } from '../inspect/kept-outputs.ts';
 import type { NotebookFile } from '../inspect/notebook-file.ts';
 import { asStored, codeCell, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
@@ -145,7 +146,7 @@ export class NotebookWriter {
       if (record ? isUnfinished(record) : !isOwn && Date.now() - sent.sentAt < MAX_ARRIVAL_MS)
         continue;
       const kept = record ? await this.#client.outputs(this.#kernel, id) : [];
-      const outputs = withoutNotes(kept as readonly NotebookOutput[]);
+      const outputs = withoutNotes(kept as readonly NotebookOutput[]).map(withBarAsText);
       const isOk = record?.state === 'ok' && !outputs.some((each) => each.output_type === 'error');
       const what = isOwn ? 'the cell' : `the earlier cell ${id}`;
       if (record === undefined)
@@ -242,6 +243,13 @@ function indexOfSent({ cells }: NotebookText, { code, place }: SentEntry): numbe
       : [],
   );
   return same.sort((a, b) => distance(a) - distance(b))[0] ?? -1;
+}
+
+/** The file lacks the state of widgets, so Jupyter would show an error instead of a bar's text. */
+function withBarAsText(output: NotebookOutput): NotebookOutput {
+  if (output.output_type !== 'display_data' || !isWidgetBar(output.data)) return output;
+  const { [WIDGET_VIEW]: _view, ...data } = output.data;
+  return { ...output, data };
 }
 
 function withoutNotes(outputs: readonly NotebookOutput[]): NotebookOutput[] {

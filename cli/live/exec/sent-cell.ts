@@ -8,6 +8,7 @@ import { displayIdOf, type NotebookOutput } from '../../../live/jupyter/folded-o
 import type { GuestReply } from '../../../live/jupyter/guest.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
+import { WidgetBars } from '../../../live/jupyter/widget-bars.ts';
 import { textOf } from '../inspect/outputs-text.ts';
 import type { CellPrinter } from './cell-printer.ts';
 
@@ -34,6 +35,7 @@ export class SentCell {
   readonly #printer: CellPrinter;
   /** the latest content of each display that was updated, by display id */
   readonly #updated = new Map<string, NotebookOutput>();
+  readonly #bars = new WidgetBars();
   #noticeLines: string[] = [];
   #reply: Record<string, unknown> | undefined;
   #guest: GuestReply | undefined;
@@ -101,13 +103,16 @@ export class SentCell {
   #take(type: string, message: JupyterMessage): void {
     if (readField(message.parent, 'msg_id') !== this.#id) return;
     const content = parseObject(message.content);
+    const bar = this.#bars.follow(type, message.content);
     if (content === undefined) this.#printer.note('an output was too large to be read.');
+    else if (bar !== undefined) this.#showBar(bar.update, bar.end);
     else if (type === 'execute_reply') {
       this.#reply = content;
       this.#guest = parseObject(message.metadata)?.['nbos'] as GuestReply | undefined;
     } else if (type === 'status') this.#isIdle ||= content['execution_state'] === 'idle';
     else if (displayIdOf(content).startsWith(NOTICE_ID))
       this.#showNotice(textOf(Object(content['data'])['text/plain']));
+    else if (type === 'display_data' && this.#holdsBar(content)) return;
     else this.#show(type, content);
     if (this.#reply !== undefined && this.#isIdle) this.#conclude(this.#reply);
   }
@@ -120,6 +125,26 @@ export class SentCell {
     const isHeld = isUpdate && (this.#updated.has(display) || this.#updated.size < MAX_UPDATED);
     if (isHeld) this.#updated.set(display, output);
     else this.#printer.add(output);
+  }
+
+  /** Like a bar of text, a widget's bar is printed once, in its last state. */
+  #holdsBar(content: Record<string, unknown>): boolean {
+    const display = this.#bars.adopt(content);
+    if (display !== undefined) this.#showBar(display, undefined);
+    return display !== undefined;
+  }
+
+  #showBar(content: Record<string, unknown>, end: 'kept' | 'removed' | undefined): void {
+    const id = displayIdOf(content);
+    const output = { ...content, output_type: 'display_data' } as NotebookOutput;
+    if (end !== undefined) this.#updated.delete(id);
+    if (end === 'kept') this.#printer.add(output);
+    if (end !== undefined) return;
+    this.#updated.set(id, output);
+    if (this.#updated.size <= MAX_UPDATED) return;
+    const [oldestId, oldest] = this.#updated.entries().next().value!;
+    this.#updated.delete(oldestId);
+    this.#printer.add(oldest);
   }
 
   /** The gateway rewrites its notice often. A line is not shown again for a new time or detail. */

@@ -7,6 +7,7 @@ import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
 import { interruption } from '../../arguments.ts';
 
 const FOLLOW_MS = 300;
+const MAX_NESTED_BARS = 8;
 const MIN_UPDATE_MS = 30_000;
 
 interface Reading {
@@ -54,11 +55,17 @@ export async function readOutputs(
   }
 }
 
-/** The text that a stream has gained. A progress bar rewrites its last line, which is repeated. */
+/** The text that a stream has gained. Progress bars rewrite the last lines, which are repeated. */
 function newPartOf(output: NotebookOutput, before: NotebookOutput | undefined): NotebookOutput {
   if (output.output_type !== 'stream' || before?.output_type !== 'stream') return output;
   const { text } = output;
   if (text.startsWith(before.text)) return { ...output, text: text.slice(before.text.length) };
-  const lines = before.text.slice(0, before.text.lastIndexOf('\n') + 1);
-  return text.startsWith(lines) ? { ...output, text: `\r${text.slice(lines.length)}` } : output;
+  let end = before.text.length;
+  for (let up = 0; up < (before.text.endsWith('\n') ? 1 : MAX_NESTED_BARS); up++) {
+    const start = before.text.slice(0, end).lastIndexOf('\n') + 1;
+    if (text.startsWith(before.text.slice(0, start)))
+      return { ...output, text: `${'\u001b[A'.repeat(up)}\r${text.slice(start)}` };
+    end = start - 1;
+  }
+  return output;
 }

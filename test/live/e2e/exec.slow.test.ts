@@ -13,7 +13,7 @@ import type { CellRecord } from '../../../live/api/admin-types.ts';
 import { PROGRAM } from '../../program.ts';
 import { testWithPart } from '../../skip.ts';
 import { gateIn } from './gate.ts';
-import { missingKernel } from './parts.ts';
+import { missingKernel, missingModule } from './parts.ts';
 import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 const test = suite('nbos exec');
@@ -382,6 +382,29 @@ check('a shutdown writes the appended cells that have ended, and names the other
   const all = await nbos(['exec', name, '--cells', 'all']);
   assert.match(all.stderr, /is not added to .*\nelsewhere = 1/);
   assert.not.match(all.stderr, 'unfinished');
+});
+
+const missingBars = missingKernel || missingModule('tqdm') || missingModule('ipywidgets');
+testWithPart(test, missingBars, "tqdm's widgets and nested bars show their state", async () => {
+  const name = 'bars.ipynb';
+  const append = (code: string, ...flags: string[]) =>
+    works(['exec', name, '--create', '--append', code, ...flags]);
+  const whole = await append(`from tqdm.auto import tqdm
+for i in tqdm(range(3), 'a<b'):
+    for j in tqdm(range(2), leave=False): pass`);
+  assert.match(whole, /^a<b: 100%\| 3\/3 \[.*\]\n$/);
+  const gate = gateIn(top);
+  const code = `bar = tqdm(total=16, mininterval=0); bar.update(7)\n${gate.waits}\nbar.update(9); bar.close()`;
+  const logs = ['logs', name, '--id', JSON.parse(await append(code, '--detach', '--json')).id];
+  await system.until('it shows 7', async () => (await nbos(logs)).stdout.includes(' 7/16 '));
+  gate.open();
+  assert.match(await works([...logs, '--follow']), ' 16/16 ');
+  assert.match(shownIn(name)[1]!, /^100%\| 16\/16 /);
+  assert.not.match(JSON.stringify(cellsIn(name)), 'widget-view');
+  await append(`from tqdm import trange
+for i in trange(3, mininterval=0):
+    for j in trange(300, mininterval=0, leave=False): pass`);
+  assert.match(outputsText(cellsIn(name)[2]!.outputs!), /^100%.* 3\/3 .*\s*$/);
 });
 
 check('--create names the kernelspec and the language', async () => {

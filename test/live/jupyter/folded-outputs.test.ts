@@ -124,4 +124,15 @@ test('outputs beyond the limit are left out, and said', () => {
   assert.match(brief(outputs)[2]!, /1 later outputs/);
 });
 
+test('nested progress bars keep one line each, also in a copy', () => {
+  const inner = (step: number) => ['\n', `\rbatch ${step}`, '\u001b[A'];
+  const outputs = new FoldedOutputs();
+  for (const text of ['log\n', '\repoch 0', ...[1, 2].flatMap(inner)])
+    outputs.addOutput('stream', { name: 'stderr', text });
+  const copy = outputs.copy();
+  for (const text of ['\repoch 1', ...inner(3)]) copy.addOutput('stream', { name: 'stderr', text });
+  assert.equal(brief(outputs.outputs()), ['stderr: log\nepoch 0\nbatch 2']);
+  assert.equal(brief(copy.outputs()), ['stderr: log\nepoch 1\nbatch 3']);
+});
+
 test.run();

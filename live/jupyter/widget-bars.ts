@@ -1,0 +1,102 @@
+import { parseObject } from './fields.ts';
+
+type Content = Readonly<Record<string, unknown>>;
+
+export const WIDGET_VIEW = 'application/vnd.jupyter.widget-view+json';
+/** Beyond this number, the bar that has not changed for the longest time is no longer followed. */
+const MAX_BARS = 200;
+/** A bar's messages are far shorter. Other widgets' messages can be megabytes long. */
+const MAX_MESSAGE_BYTES = 4_096;
+const ENTITIES: Record<string, string> = { lt: '<', gt: '>', amp: '&', quot: '"', '#x27': "'" };
+
+interface Bar {
+  /** comm ids of the left label, the bar itself, and the right label */
+  readonly children: readonly string[];
+  left: string;
+  right: string;
+  display?: Content;
+}
+
+/** Whether a display is a widget whose text is a bar, and not a `repr` such as `HBox(…)`. */
+export function isWidgetBar(data: Content): boolean {
+  const text = data['text/plain'];
+  return (
+    WIDGET_VIEW in data &&
+    typeof text === 'string' &&
+    /\d%\||\d\S* \[\d+:\d\d/.test(text) &&
+    !/^\w+\(\w+=/.test(text)
+  );
+}
+
+/**
+ * Follows the progress bars that tqdm draws with ipywidgets. A bar's display has the text of its
+ * first state only, and later states go to two labels. This class turns them into display updates.
+ */
+export class WidgetBars {
+  /** by the comm id of the box around the bar */
+  #bars = new Map<string, Bar>();
+
+  /** An estimate of the memory that the bars take. */
+  get memoryBytes(): number {
+    return this.#bars.size * MAX_MESSAGE_BYTES;
+  }
+
+  /** If this display_data shows a bar, returns it with the display id that its updates will have. */
+  adopt(content: Content): Content | undefined {
+    const data = Object(content['data']);
+    const id = Object(data[WIDGET_VIEW])['model_id'];
+    const bar = this.#bars.get(id);
+    if (bar === undefined || !isWidgetBar(data)) return undefined;
+    const transient = { display_id: `bar-${id}`, ...Object(content['transient']) };
+    const view = { version_major: 2, version_minor: 0, model_id: id };
+    bar.display = { data: { [WIDGET_VIEW]: view }, metadata: {}, transient };
+    return { ...content, transient };
+  }
+
+  /** Takes any iopub message. If it changes a bar, returns the content of an update_display_data. */
+  follow(
+    type: string,
+    message: Uint8Array,
+  ): { update: Content; end?: 'kept' | 'removed' } | undefined {
+    if (!type.startsWith('comm_') || message.length > MAX_MESSAGE_BYTES) return undefined;
+    if (type !== 'comm_open' && this.#bars.size === 0) return undefined;
+    const { comm_id: id, data } = parseObject(message) ?? {};
+    if (typeof id !== 'string') return undefined;
+    const state: Content = Object(Object(data)['state']);
+    if (type === 'comm_open') return void this.#open(id, state);
+    const found = [...this.#bars].find(([box, bar]) => box === id || bar.children.includes(id));
+    if (found === undefined) return undefined;
+    const [box, bar] = found;
+    const { value, bar_style: style } = state;
+    const end = type === 'comm_close' ? 'removed' : style === 'success' ? 'kept' : undefined;
+    this.#bars.delete(box);
+    if (end === undefined) this.#bars.set(box, bar);
+    if (typeof value === 'string') bar[id === bar.children[0] ? 'left' : 'right'] = textOf(value);
+    else if (end === undefined) return undefined;
+    if (bar.display === undefined || bar.right === '') return undefined;
+    const text = bar.left === '' ? bar.right : `${bar.left}|${bar.right}`;
+    const update = { ...bar.display, data: { ...Object(bar.display['data']), 'text/plain': text } };
+    return { update, ...(end && { end }) };
+  }
+
+  copy(): WidgetBars {
+    const copy = new WidgetBars();
+    copy.#bars = structuredClone(this.#bars);
+    return copy;
+  }
+
+  #open(id: string, { _model_name: model, children }: Content): void {
+    if (model !== 'HBoxModel' || !Array.isArray(children) || children.length !== 3) return;
+    const ids = children.map((child) =>
+      typeof child === 'string' ? child.replace('IPY_MODEL_', '') : '',
+    );
+    this.#bars.set(id, { children: ids, left: '', right: '' });
+    if (this.#bars.size > MAX_BARS) this.#bars.delete(this.#bars.keys().next().value!);
+  }
+}
+
+function textOf(html: string): string {
+  return html
+    .replaceAll('\u2007', ' ')
+    .replace(/&(lt|gt|amp|quot|#x27);/g, (_, name: string) => ENTITIES[name]!);
+}
