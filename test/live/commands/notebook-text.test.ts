@@ -5,6 +5,7 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hasJournal, isInEffect, withJournal } from '../../../cli/live/exec/cell-journal.ts';
 import { FoldedText } from '../../../cli/live/exec/folded-text.ts';
+import { readOutputs } from '../../../cli/live/inspect/kept-outputs.ts';
 import { codeCell, NotebookText } from '../../../cli/live/inspect/notebook-text.ts';
 
 const ODD = `"metadata": {"b": 1.0, "2": 12345678901234567890, "cells": ["\\u00e9 \\" ] }\\\\"]}`;
@@ -96,6 +97,23 @@ test('only lines that are redrawn are folded', () => {
   const nested = ['\repoch 0', ...[1, 2, 3].flatMap(inner), '\repoch 1', ...inner(4)];
   assert.is(folded(...nested), 'epoch 1\nbatch 4');
   assert.is(folded('x'.repeat(150_000), 'y'.repeat(150_000)).length, 300_000);
+});
+
+test('following nested bars does not repeat the lines above them', async () => {
+  const texts = ['log\n', 'log\nepoch 0\nbatch 1', 'log\nepoch 1\nbatch 0'];
+  const pieces: string[] = [];
+  await readOutputs(
+    {
+      cells: async () => [
+        { cell: 1, msgId: 'a', count: 1, state: texts.length > 1 ? 'running' : 'ok' },
+      ],
+      outputs: async () => [{ ...OUTPUT, text: texts.shift() }],
+    },
+    'kernel',
+    'a',
+    { follows: true, onOutput: (output) => pieces.push('text' in output ? output.text : '') },
+  );
+  assert.equal(pieces, ['log\n', 'epoch 0\nbatch 1', '\u001b[A\repoch 1\nbatch 0']);
 });
 
 test.run();
