@@ -49,6 +49,21 @@ test("one task's peak does not give the memory of a job with several GPUs", asyn
   assert.equal([memory, missing], [undefined, 1]);
 });
 
+test('an absurd gres/gpumem is unknown, with a warning that names its place', async () => {
+  const rows = [
+    row('7', 1),
+    row('7.0', 1, used('16777215T', 9)),
+    row('8', 1),
+    row('8.0', 1, used('1G', 5)),
+  ];
+  const { memory, loads } = await load('TRESUsageInTot', rows);
+  assert.equal(memory, [-1, 1074]);
+  assert.equal(loads, [9, 5]);
+  const text = ['JobID|User|Submit|Start|End|AllocTRES|TRESUsageInTot', ...rows, ''].join('\n');
+  const { notes } = await loadTrace(put(join(scratchFolder(), 'jobs.txt'), text));
+  assert.match(notes.find(({ code }) => code === 'gpu-memory-absurd')!.first, 'jobs.txt:3');
+});
+
 test('a malformed measurement is refused with its place', async () => {
   await refuses(
     () => load('TRESUsageInMax', [row('7', 1), row('7.batch', 1, used('much', 1))]),

@@ -11,6 +11,7 @@ import type { ColumnList } from './values.ts';
 const TOTAL = 'TRESUsageInTot';
 const COLUMNS = [TOTAL, 'TRESUsageInMax', 'TRESUsageInAve'];
 const MAX_LOAD_PERCENT = 100;
+const ABSURD = `jobs with a gres/gpumem above ${MAX_GPU_MEMORY_MB / 1e6} TB for each GPU get an assumed size`;
 
 /** What the steps of one job have used of each of its GPUs. */
 interface Usage {
@@ -19,6 +20,8 @@ interface Usage {
   readonly gpus: number;
   memoryMb: number;
   loadPercent: number | undefined;
+  /** the place of a `gres/gpumem` that no GPU can have, as Slurm reports for some GPUs */
+  absurdAt?: string;
 }
 
 /** Collects the `gres/gpumem` and `gres/gpuutil` that Slurm records for the steps of jobs. */
@@ -56,22 +59,26 @@ export class SlurmUsage {
     const gpus = Math.max(1, usage.gpus);
     const memoryMb = (tresAmount(row.text(this.#c), 'gpuMemory') ?? 0) / gpus;
     const load = tresAmount(row.text(this.#c), 'gpuLoad');
-    if (!(memoryMb <= MAX_GPU_MEMORY_MB) || Number.isNaN(load))
+    if (Number.isNaN(memoryMb) || Number.isNaN(load))
       row.fail(this.#c, 'amounts such as gres/gpumem=1300M,gres/gpuutil=9');
     // Slurm prints zeros for a step that has not used a GPU, or ended before the first sample.
     if (memoryMb === 0) return;
-    usage.memoryMb = Math.max(usage.memoryMb, memoryMb);
+    if (memoryMb > MAX_GPU_MEMORY_MB) usage.absurdAt ??= row.where(this.#c);
+    else usage.memoryMb = Math.max(usage.memoryMb, memoryMb);
     if (load !== undefined) usage.loadPercent = Math.max(usage.loadPercent ?? 0, load / gpus);
   }
 
   /** Gives the jobs their measurements, except for a field that --columns has mapped. */
   fill(jobs: Jobs, found: FieldColumns, notes: NoteList, path: string): void {
-    const measured = this.#usages.filter(({ memoryMb }) => memoryMb > 0);
+    const measured = this.#usages.filter(({ memoryMb, absurdAt }) => memoryMb > 0 || absurdAt);
     if (measured.length > 0)
       for (const column of [jobs.gpuMemoryMb, jobs.utilizationPct])
         while (column.length < jobs.count) column.push(undefined);
-    for (const { job, memoryMb, loadPercent } of measured) {
-      if (found.gpu_memory === undefined) jobs.gpuMemoryMb[job] = Math.ceil(memoryMb);
+    for (const { job, memoryMb, loadPercent, absurdAt } of measured) {
+      if (found.gpu_memory === undefined) {
+        if (absurdAt === undefined) jobs.gpuMemoryMb[job] = Math.ceil(memoryMb);
+        else notes.add('gpu-memory-absurd', ABSURD, absurdAt);
+      }
       if (found.gpu_load === undefined && loadPercent !== undefined)
         jobs.utilizationPct[job] = Math.min(MAX_LOAD_PERCENT, Math.round(loadPercent));
     }
