@@ -88,7 +88,7 @@ export async function runExperiment(
   const runs = runsOf(points);
   const { out, resume = false } = options;
   const mark = { name: study.name, runs: points.map((point) => point.run.key) };
-  if (out !== undefined || resume) checkMark(out ?? '', mark, resume);
+  const resumed = out !== undefined || resume ? checkMark(out ?? '', mark, resume) : [];
   // Reading report.json throws if the file is damaged, foreign or from a newer release. Find that
   // out now, rather than after all runs have finished.
   if (out !== undefined) readReportIndex(out);
@@ -105,7 +105,7 @@ export async function runExperiment(
       reused: share.length - lacking.length,
       missing,
     };
-    if (missing > 0) return { ...counts, files: [], rows: [], remarks: [] };
+    if (missing > 0) return { ...counts, files: [], rows: [], remarks: resumed };
     const rows = points.map((point) => rowOf(point, store));
     const findings = await (study.conclude ?? comparePolicies)(rows);
     if (options.replace && store instanceof FolderStore) {
@@ -114,7 +114,12 @@ export async function runExperiment(
     }
     const files =
       out === undefined ? [] : writeAssembled(study, rows, findings, out, options.names);
-    const remarks = [findings.lines ?? [], findings.finding ?? [], findings.remarks].flat();
+    const remarks = [
+      resumed,
+      findings.lines ?? [],
+      findings.finding ?? [],
+      findings.remarks,
+    ].flat();
     return { ...counts, files, rows, remarks };
   } finally {
     store.dispose();

@@ -44,13 +44,13 @@ export function firstRunIn(out: string): string[] {
 
 /**
  * Checks that `writeMark` may overwrite the folder's experiment.json and, with `resume`, that the
- * same build began the same experiment there.
+ * same experiment was begun there. Returns a remark for the user if another build began it.
  * @throws NbosError file-corrupt, format-version, run-mismatch
  */
-export function checkMark(out: string, mark: Mark, resume: boolean): void {
+export function checkMark(out: string, mark: Mark, resume: boolean): string[] {
   const path = join(out, MARK);
   if (!existsSync(path)) {
-    if (!resume) return;
+    if (!resume) return [];
     throw new NbosError(
       'run-mismatch',
       `${path} does not exist: there is no experiment to resume`,
@@ -61,17 +61,17 @@ export function checkMark(out: string, mark: Mark, resume: boolean): void {
     hint: 'Results would overwrite it. Move it away, or name another folder with --out.',
     hasShape: ({ runs }) => Array.isArray(runs),
   });
-  if (!resume) return;
-  if (stored['code'] !== codeVersion())
-    throw new NbosError(
-      'run-mismatch',
-      `${path}: another version of NotebookOS began this experiment, and results of two versions are never mixed`,
-      'Finish it with that version, or leave --resume out to perform all its runs again.',
-    );
+  if (!resume) return [];
+  // The keys of runs include the build, so those of another build cannot be compared.
+  if (stored['name'] === mark.name && stored['code'] !== codeVersion())
+    return [
+      `Another version of NotebookOS began this experiment. Results of two versions are never mixed, so its runs are performed again. The earlier results stay in ${join(out, 'runs')}.`,
+    ];
   if (stored['name'] !== mark.name || String(stored['runs']) !== String(mark.runs))
     throw new NbosError(
       'run-mismatch',
-      `${path}: the experiment, its traces, a policy or the program changed since it began`,
+      `${path}: the experiment, its traces or a policy changed since it began`,
       'Leave --resume out: results that still hold are used again.',
     );
+  return [];
 }

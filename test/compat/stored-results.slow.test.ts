@@ -193,7 +193,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     assert.equal([seeds, clusters[0]!.config], [[1, 2], { hosts: 8, timelineMs: 1_200_000 }]);
   });
 
-  test(`${release}: an experiment keeps its results, but is not resumed`, async () => {
+  test(`${release}: a resumed experiment runs again, says so, and keeps its results`, async () => {
     const cwd = storedBy(release);
     const line = 'experiment run experiment-file.json --out experiment';
     // Until the simulator's code changes, the last release does not count as another version.
@@ -201,13 +201,10 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     const isSameCode = mark.code === codeVersion();
     if (isSameCode)
       put(join(cwd, 'experiment', 'experiment.json'), JSON.stringify({ ...mark, code: 'other' }));
-    await refuses(
-      `${line} --resume`.split(' '),
-      /^run-mismatch: .*another version .* leave --resume out/,
-      cwd,
-    );
     const rows = rowsIn(join(cwd, 'experiment', 'results.csv'));
-    assert.is(JSON.parse(await nbos(`${line} --json`, cwd)).performed, isSameCode ? 0 : 4);
+    const { performed, remarks } = JSON.parse(await nbos(`${line} --resume --json`, cwd));
+    assert.is(performed, isSameCode ? 0 : 4);
+    assert.match(remarks[0], /^Another version .* performed again/);
     assert.not.match(await pageOf('experiment', cwd), 'An earlier release');
     const store = new FolderStore(join(cwd, 'experiment'));
     assert.equal(
