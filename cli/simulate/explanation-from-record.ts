@@ -65,9 +65,12 @@ function hopsOfSteps(cell: PastCell): Hop[] {
 
 /**
  * Reports how many GPUs running cells held at time `at`, with one entry per host. Returns a single
- * entry for the whole cluster if the run did not record the cells' hosts.
+ * entry for the whole cluster if the run did not record the cells' hosts. The record has only
+ * what cells asked for, so the count is left out where they shared GPUs, or where suspended cells
+ * make it exceed the GPUs that exist.
  */
-function heldAt({ hosts, cells }: History, at: number): Hop[] {
+function heldAt({ config, hosts, cells }: History, at: number): Hop[] {
+  if (config.gpuSharing === 'managed' || config.gpuSharing === 'plain') return [];
   const held = new Map<number, number>();
   for (const cell of cells) {
     const span = runSpan(cell);
@@ -75,11 +78,12 @@ function heldAt({ hosts, cells }: History, at: number): Hop[] {
       held.set(cell.ranOn, (held.get(cell.ranOn) ?? 0) + cell.need.gpuMillis);
   }
   const up = hosts.filter(({ upAt, endAt }) => isThere(upAt, endAt, at));
-  const hop = (host: number, gpuMillis: number): Hop => {
-    const detail = `of ${gpuMillis / 1000}`;
-    return { at, fact: 'held', host, gpuMillis: held.get(host) ?? 0, detail };
+  const hop = (host: number, capacity: number): Hop[] => {
+    const gpuMillis = held.get(host) ?? 0;
+    const detail = `of ${capacity / 1000}`;
+    return gpuMillis > capacity ? [] : [{ at, fact: 'held', host, gpuMillis, detail }];
   };
-  if (!held.has(-1)) return up.map(({ host, gpuMillis }) => hop(host, gpuMillis));
+  if (!held.has(-1)) return up.flatMap(({ host, gpuMillis }) => hop(host, gpuMillis));
   const all = up.reduce((sum, { gpuMillis }) => sum + gpuMillis, 0);
-  return [hop(-1, all)];
+  return hop(-1, all);
 }

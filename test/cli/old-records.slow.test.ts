@@ -279,4 +279,28 @@ for (const release of ['19b1e0f4', '06108c82', 'd17c6638'])
       assert.ok(Math.max(...inUse) > 0 && Math.max(...inUse) <= 1, String(inUse));
     }));
 
+test('the record of a run on shared GPUs does not count the GPUs that cells hold', () =>
+  inFolder(async (dir) => {
+    const trace = join(dir, 'trace');
+    const run = join(dir, 'run');
+    const lesson = '--profile class-lesson --users 8 --hours 24 --seed 1'.split(' ');
+    await works(['trace', 'synthesize', ...lesson, '--out', trace]);
+    const server = '--policy shared --scenario fixed --hosts 1 --gpus-per-host 1'.split(' ');
+    await works(['simulate', '--trace', trace, ...server, '--out', run]);
+    rmSync(trace, { recursive: true });
+    const cells = await readReport(run, 'cells.csv', ['session_id', 'cell_index', 'queue_ms']);
+    const waits = [...cells.numbers('queue_ms')];
+    const row = waits.indexOf(Math.max(...waits));
+    const cell = ['--cell', String(cells.numbers('cell_index')[row])];
+    const text = await works([
+      'explain',
+      run,
+      '--session',
+      cells.texts('session_id')[row]!,
+      ...cell,
+    ]);
+    assert.match(text, /From the record alone.*waits for/s);
+    assert.not.match(text, /running cells hold \d/);
+  }));
+
 test.run();
