@@ -111,13 +111,13 @@ function gpuTimes(samples: StepSamples): PartialConfig {
   const both = median(samples.parkAndRestore);
   const restored = median(samples.restore);
   const parked = median(samples.park) ?? (both && Math.max(0, both - (restored ?? both / 2)));
-  // A cell usually waits for two steps in a row: another process is moved off the GPU (`parkMs`),
-  // then the cell's own process is moved back (`unparkMs`). Make the two options add up to the
-  // measured median of that combined wait.
   const parkMs = both === undefined ? parked : Math.min(parked!, both);
+  // A cell may wait for two steps in a row: another process is moved off the GPU (`parkMs`), then
+  // the cell's own process is moved back. The rest of such a wait measures a restore too.
+  const afterParking = samples.parkAndRestore.map((ms) => Math.max(0, ms - parkMs!));
   const times = {
     parkMs,
-    unparkMs: both === undefined ? restored : both - parkMs!,
+    unparkMs: median([...samples.restore, ...afterParking]),
     processEndMs: median(samples.processEnd),
     rebuildMs: median(samples.rebuild),
   };

@@ -6,7 +6,11 @@ import { type Fidelity, fidelityOf } from '../../experiments/fidelity/fidelity.t
 import { fittedLatencies } from '../../experiments/fidelity/fitted.ts';
 import { parseJournal } from '../../experiments/fidelity/journal.ts';
 import { renewalSamples } from '../../experiments/fidelity/renewal.ts';
-import { type StepSamples, stepSamples } from '../../experiments/fidelity/step-samples.ts';
+import {
+  noSamples,
+  type StepSamples,
+  stepSamples,
+} from '../../experiments/fidelity/step-samples.ts';
 import { writeRecordedRun } from '../../experiments/fidelity/write-run.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
@@ -297,6 +301,12 @@ test('the times to park and restore come back', async () => {
   const journal = recordedJournal(busyTrace(10, 10), 'notebookos', options);
   const { parkMs, unparkMs } = fittedLatencies(await samplesOf(journal));
   assert.equal({ parkMs, unparkMs }, times);
+});
+
+test('a few slow restores after a parking do not decide the time of all restores', () => {
+  const restores = { restore: [6_000, 7_000, 7_000], parkAndRestore: [25_000, 130_000] };
+  const { parkMs, unparkMs } = fittedLatencies({ ...noSamples(), park: [500], ...restores });
+  assert.equal([parkMs, unparkMs], [500, 7_000]);
 });
 
 test.run();

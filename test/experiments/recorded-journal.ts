@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { eventLine, type JournalLine } from '../../core/record/journal.ts';
+import { eventLine, hashedText, type JournalLine } from '../../core/record/journal.ts';
 import { Engine } from '../../sim/engine.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -40,7 +40,7 @@ export function recordedJournal(
     after: (event: never, effects: readonly Effect[]) => {
       events++;
       lines.push(eventLine(structuredClone(event), hasDecisions ? effects : []));
-      digest.update(`${JSON.stringify(effects)}\n`);
+      digest.update(hashedText(effects));
       if (events % 50 === 0)
         lines.push({ t: 'effects', events, hash: digest.copy().digest('hex') });
     },
