@@ -1,18 +1,19 @@
 import { AUTO } from '../../core/auto-policy.ts';
 import { minBy } from '../../core/min-by.ts';
 import { counted } from '../../core/text.ts';
-import { minutesText } from '../../sim/record/measures.ts';
+import { minutesText, summaryValue } from '../../sim/record/measures.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { barsFigure, type Figure, type MapField, mapFigure } from '../figures/index.ts';
 import { type Group, groupsOf } from '../report/comparison.ts';
 import type { Findings, Table } from '../report/findings.ts';
-import type { Interval } from '../statistics.ts';
+import { type Interval, tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
   ASSUMPTIONS,
   CULLING,
   goalText,
   intervalText,
+  LOST,
   meanOver,
   OURS,
   PLAIN,
@@ -43,7 +44,7 @@ function resultOf(group: Group): Result {
   const { rows } = group;
   return {
     ...group,
-    lost: meanOver(rows, 'daily_lost_minutes'),
+    lost: meanOver(rows, LOST),
     gpuHours: meanOver(rows, 'paid_gpu_hours').mean,
   };
 }
@@ -63,8 +64,20 @@ function pointsOf(results: readonly Result[], part: string): Point[] {
     });
 }
 
+/**
+ * Whether `column` is more than LOSS times the rival's, by the 95 % interval of the differences on
+ * equal days. Student's interval is used because a bootstrap of few days is far too narrow.
+ */
+function exceeds(own: Result, rival: Result, column: string): boolean {
+  const excess = own.rows.map(({ seed, summary }) => {
+    const sameDay = rival.rows.find((row) => row.seed === seed)!;
+    return summaryValue(summary, column) - LOSS * summaryValue(sameDay.summary, column);
+  });
+  return tInterval(excess).low > 0;
+}
+
 function isLoss({ ours, base }: Point): boolean {
-  return ours.lost.mean > LOSS * base.lost.mean || ours.gpuHours > LOSS * base.gpuHours;
+  return exceeds(ours, base, LOST) || exceeds(ours, base, 'paid_gpu_hours');
 }
 
 /** The tables, figures and goals of the study `map`. `about` describes its clusters. */
@@ -77,12 +90,12 @@ export function concludeMap(rows: readonly ResultRow[], about: string): Findings
   const fixedLosses = losses.filter((each) => each.ours.rows[0]!.config.fixed).length;
   const unfinished = rows.filter(({ summary }) => summary['completed'] !== summary['cells']).length;
   return {
-    finding: `In a ${ours.trace} on ${ours.cluster}, a user loses ${minutesText(ours.lost.mean)} minutes a day under ${OURS}, against ${minutesText(base.lost.mean)} under ${base.policy}. ${OURS} is worse than the better rival at ${losses.length} of the map's ${map.length} points.`,
+    finding: `In a ${ours.trace} on ${ours.cluster}, a user loses ${minutesText(ours.lost.mean)} minutes a day under ${OURS}, against ${minutesText(base.lost.mean)} under ${base.policy}. The intervals show ${OURS} to be worse than the better rival at ${losses.length} of the map's ${map.length} points.`,
     tables: [...tables, exactTable(results)],
     figures: [
       mapFigure(
         'Who loses least',
-        `Columns give the size of a model and of a GPU. The numbers are the minutes lost per user and day under ${OURS} and under the better of ${PLAIN} and ${CULLING}. Policies within ${LOSS} times the least loss count as equal. A frame marks where ${OURS} has more than ${LOSS} times that rival's loss or cost. ${about}`,
+        `Columns give the size of a model and of a GPU. The numbers are the minutes lost per user and day under ${OURS} and under the better of ${PLAIN} and ${CULLING}. Policies within ${LOSS} times the least loss count as equal. A frame marks where ${OURS} has more than ${LOSS} times that rival's loss or cost. A difference counts only if its 95 % interval supports it, so few days give many ties. ${about}`,
         map.map(fieldOf),
       ),
       rivalFigure(rivals),
@@ -125,8 +138,8 @@ function costText({ gpuHours }: Result, base: Result): string {
 function fieldOf(point: Point): MapField {
   const { all, ours, base } = point;
   const { gpuSizeMb, stateMedianMb } = ours.rows[0]!.config;
-  const min = Math.min(...all.map(({ lost }) => lost.mean));
-  const best = all.filter(({ lost }) => lost.mean <= LOSS * min);
+  const leader = minBy(all, ({ lost }) => [lost.mean])!;
+  const best = all.filter((each) => !exceeds(each, leader, LOST));
   const isTie = best.includes(ours) && best.includes(base);
   return {
     panel: `${ours.trace}: minutes a day, ${OURS} vs the better rival`,

@@ -186,7 +186,8 @@ test('the map shows wins and losses, and auto chooses for each cluster', async (
   assert.match(text, /GPU, small class, slow .* yes$/m);
   assert.match(text, /GPU, small class, usual .*×\) *$/m);
   assert.match(text, /above, MISSED/);
-  assert.match(finalFiles(out)['report.html']!, /GPU, usual: auto;.*GPU, slow: plain-sharing;/);
+  // With the usual options, auto has half the mean loss, but the days do not support that.
+  assert.match(finalFiles(out)['report.html']!, /GPU, usual: tie;.*GPU, slow: plain-sharing;/);
 });
 
 test('the study of sharing judges its goals, and reports a miss', async () => {
