@@ -50,7 +50,7 @@ const NAMES: Readonly<Record<string, string>> = {
 };
 const WORST = 'worst_user_daily_lost_minutes';
 const RIVALS =
-  'NotebookOS runs its default policy, shared; the policy named notebookos is that of the paper. Under plain sharing, everybody picks the emptiest GPU, and idle kernels are culled after an hour. Under reserving, each notebook holds a GPU until it has idled for 30 minutes.';
+  'NotebookOS runs its default policy, shared; the policy named notebookos is that of the paper. Unlimited GPU memory is plain sharing on GPUs that never fill up, so cells only slow each other. Under plain sharing, everybody picks the emptiest GPU, and idle kernels are culled after an hour. Under reserving, each notebook holds a GPU until it has idled for 30 minutes.';
 
 /** Writes report.html, its figures, three CSV files and the runs of one day into `out`. */
 export async function writeServerReport(
@@ -64,10 +64,11 @@ export async function writeServerReport(
     (a, b) => a.variant.server.users - b.variant.server.users,
   );
   const range = [...given, ...ofKind('range')];
+  const bound = ofKind('bound')[0]!;
   const report = {
-    finding: [settingOf(server), resultOf(given)] as const,
+    finding: [settingOf(server), resultOf(given, bound)] as const,
     tables: [
-      givenTable(given),
+      givenTable([bound, ...given]),
       rivalsTable('range', 'With one assumption changed', range, ({ label }) => label),
       rivalsTable('people', 'With fewer people', people, (each) => `${each.server.users}`),
     ],
@@ -96,7 +97,7 @@ ${tables[0]}${tables[1]}${figureHtml(curves!)}${tables[2]}
     writeWholeFile(join(out, 'figures', `${names[at]}.svg`), panel);
   writeDays(join(out, 'days.csv'), given);
   writeDays(join(out, 'people.csv'), people);
-  writeDays(join(out, 'range.csv'), range);
+  writeDays(join(out, 'range.csv'), [...range, bound]);
   const style = `figure, section, .notes, main > p { margin: 0 0 1.5rem; }
 .panels { grid-template-columns: repeat(auto-fit, minmax(min(100%, 20rem), 1fr)); }`;
   writeWholeFile(
@@ -140,9 +141,11 @@ function settingOf(server: DemoServer): string {
   return `A ${profile.split('-')[0]} of ${users} ${work}, on ${counted(gpus, 'GPU')} of ${gpuGb} GB with ${ramGbOf(server)} GB of RAM. We assume models of ${sizes}.`;
 }
 
-function resultOf([ours, plain]: readonly Outcome[]): string {
+function resultOf([ours, plain]: readonly Outcome[], bound: Outcome): string {
   const mean = ({ days }: Outcome, column: string) => minutesText(meanOver(days, column).mean);
-  return `Neighbours cause ${mean(ours!, ERRORS)} out-of-memory errors a day with NotebookOS, and ${mean(plain!, ERRORS)} with plain sharing. Each person loses ${mean(ours!, LOST)} minutes, against ${mean(plain!, LOST)}.`;
+  const remaining =
+    meanOver(ours!.days, ERRORS).mean > 0 ? ` (${mean(ours!, ERRORS)} with NotebookOS)` : '';
+  return `Each person loses ${mean(ours!, LOST)} minutes a day with NotebookOS, and would lose ${mean(bound, LOST)} if GPU memory were unlimited. With plain sharing, each loses ${mean(plain!, LOST)} minutes, and neighbours cause ${mean(plain!, ERRORS)} out-of-memory errors a day${remaining}.`;
 }
 
 function givenTable(given: readonly Outcome[]): Table {
@@ -150,8 +153,8 @@ function givenTable(given: readonly Outcome[]): Table {
     name: 'days',
     title: `Means over ${counted(given[0]!.days.length, 'generated day')}; brackets are 95 % intervals`,
     columns: ['policy', 'out-of-memory errors a day', 'minutes lost per user', 'worst-off user'],
-    rows: given.map(({ policy, days }) => [
-      NAMES[policy]!,
+    rows: given.map(({ variant, policy, days }) => [
+      variant.kind === 'bound' ? 'Unlimited GPU memory' : NAMES[policy]!,
       intervalText(meanOver(days, ERRORS)),
       intervalText(meanOver(days, LOST)),
       minutesText(meanOver(days, WORST).mean),
@@ -216,23 +219,28 @@ function peopleFigure(people: readonly Outcome[]): Figure {
 }
 
 /**
- * Draws the day whose losses under NotebookOS and plain sharing are closest to their means, and
- * leaves its runs in `folder`.
+ * The seed of the day on which the gap between NotebookOS and plain sharing is close to its mean.
+ * The size of the losses counts half as much, because readers compare the two pictures.
  */
+function typicalSeed([ours, plain]: readonly Outcome[]): number {
+  const aboveMean = ({ days }: Outcome): ((seed: number) => number) => {
+    const { mean } = meanOver(days, LOST);
+    return (seed) => summaryValue(days.find((day) => day.seed === seed)!.summary, LOST) - mean;
+  };
+  const own = aboveMean(ours!);
+  const rival = aboveMean(plain!);
+  return minBy(ours!.days, ({ seed }) => [
+    Math.abs(rival(seed) - own(seed)) + Math.abs(own(seed)) / 2,
+  ])!.seed;
+}
+
+/** Draws the typical day, and leaves its runs in `folder`. */
 async function typicalDay(
   server: DemoServer,
   given: readonly Outcome[],
   folder: string,
 ): Promise<Figure> {
-  const means = given
-    .filter(({ policy }) => policy !== CULLING)
-    .map(({ days }) => ({ days, mean: meanOver(days, LOST).mean }));
-  const { seed } = minBy(given[0]!.days, (day) => [
-    means.reduce((sum, { days, mean }) => {
-      const lost = summaryValue(days.find((each) => each.seed === day.seed)!.summary, LOST);
-      return sum + Math.abs(lost / mean - 1);
-    }, 0),
-  ])!;
+  const seed = typicalSeed(given);
   const request = { profile: server.profile, sessions: server.users, hours: 24, seed };
   const trace = synthesize(request);
   const courses: MemoryCourse[] = [];
@@ -253,7 +261,7 @@ async function typicalDay(
     courses.push({ name: NAMES[policy]!, result: lossText(summary), samples });
   }
   return memoryFigure(
-    "The GPUs' memory on the day closest to the average",
+    "The GPUs' memory on a day with a typical difference",
     `The memory that the notebooks of ${counted(trace.sessions.count, 'user')} hold or wait for. ${MEMORY_CAPTION}`,
     courses,
     2,

@@ -1,4 +1,4 @@
-import type { PartialConfig } from '../../core/config/options.ts';
+import { OPTIONS, type PartialConfig } from '../../core/config/options.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import type { PeopleName } from '../../traces/synthesize/people.ts';
 import { CULLING, LESSON, OURS, PLAIN, type Server } from './one-server.ts';
@@ -10,11 +10,14 @@ export interface DemoServer extends Server {
 }
 
 export interface Variant {
-  /** `given`: the reader's server. `people`: fewer people. `range`: another assumption. */
-  readonly kind: 'given' | 'people' | 'range';
+  /**
+   * `given`: the reader's server. `bound`: the same, with GPU memory that never runs out.
+   * `people`: fewer people. `range`: another assumption.
+   */
+  readonly kind: 'given' | 'bound' | 'people' | 'range';
   readonly label: string;
   readonly server: DemoServer;
-  /** options that only NotebookOS reads, so that plain sharing need not be simulated again */
+  /** further options; in the range, only NotebookOS reads them, so plain sharing is not rerun */
   readonly config?: PartialConfig;
   readonly policies: readonly string[];
 }
@@ -30,6 +33,7 @@ export const DEMO_POLICIES = [OURS, PLAIN, CULLING] as const;
 /** The other sizes of the group, as multiples of `--users`. */
 const PEOPLE_FACTORS = [0.5, 0.75];
 const MODELS_GB = [2, 5, 10];
+const UNLIMITED_GB = OPTIONS.gpuSizeMb.max / 1000;
 
 export function variantsOf(server: DemoServer): Variant[] {
   const { profile, users, modelGb, gpuGb } = server;
@@ -43,6 +47,14 @@ export function variantsOf(server: DemoServer): Variant[] {
   const models = profile.endsWith('-mixed') ? [] : MODELS_GB;
   return [
     { kind: 'given', label: 'as above', server, policies: DEMO_POLICIES },
+    {
+      kind: 'bound',
+      label: 'unlimited GPU memory',
+      server: { ...server, gpuGb: UNLIMITED_GB },
+      // An oversized batch fills a GPU of any size.
+      config: { oversizedShare: 0 },
+      policies: [PLAIN],
+    },
     ...[...sizes]
       .filter((size) => size !== users)
       .map((size) => other('people', String(size), { users: size })),

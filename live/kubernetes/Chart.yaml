@@ -1,6 +1,6 @@
 apiVersion: v2
 name: notebookos
-description: Jupyter notebooks that hold GPUs only while a cell runs
+description: Jupyter notebooks that share GPUs and keep their variables
 type: application
 version: 0.8.0
 appVersion: 0.8.0

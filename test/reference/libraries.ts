@@ -76,7 +76,7 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
     ),
     '## Other libraries',
     'Objects of other libraries move too. If the library pickles an object with its own code, the ' +
-      'kernel [keeps its process where it can](../new-process.md#a-library-is-not-tested), and a ' +
+      'kernel [keeps its process where it can](../guarantees.md#a-library-is-not-tested), and a ' +
       'new process names the variable. State that such a library keeps outside its objects may be ' +
       'reset without a note.',
     'A kernel uses a library if a cell imports it, a module beside the notebook imports it at its ' +

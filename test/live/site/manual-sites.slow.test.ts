@@ -38,7 +38,7 @@ test('every site file of the manual serves a class no worse than plain Jupyter',
   const plain = await minutesLost('plain-sharing');
   assert.ok((await minutesLost('fair')) > plain, 'whole GPUs must fail this test');
   const files = siteFiles();
-  assert.ok(files.some(({ page }) => page === 'operating-jobs.md'));
+  assert.ok(files.some(({ page }) => page === 'operating.md'));
   for (const { page, text } of files) {
     const file = join(scratchFolder(), 'site.json');
     writeFileSync(file, text);

@@ -340,7 +340,7 @@ testWithPart(test, NO_OPENSSL, 'the doctor finds what clients would refuse', asy
 });
 
 test("the manual's site file for a class is valid, and has all that an installation sets", () => {
-  const page = readFileSync(join(PROJECT_ROOT, 'docs/operating-jobs.md'), 'utf8');
+  const page = readFileSync(join(PROJECT_ROOT, 'docs/operating.md'), 'utf8');
   const site = JSON.parse(/```json\n(.*?)```/s.exec(page)![1]!);
   write(site);
   assert.is(readSite(config).gateway.policy, undefined);
