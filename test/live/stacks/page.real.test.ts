@@ -115,6 +115,15 @@ testWithPart(
       await other.setViewportSize({ width: 390, height: 844 });
       const wide = await other.evaluate('document.documentElement.scrollWidth');
       assert.is(wide, 390, 'a phone shows all of its width');
+      const usual = page.viewportSize()!;
+      for (const width of [620, 1_010, 1_200]) {
+        await page.setViewportSize({ width, height: usual.height });
+        const excess = await page
+          .locator('section:has(#notebooks)')
+          .evaluate((card) => card.scrollWidth - card.clientWidth);
+        assert.is(excess, 0, `the table of notebooks fits its card at ${width} pixels`);
+      }
+      await page.setViewportSize(usual);
 
       const before = (await system.kernel(id)).replicas.map(({ host }) => host);
       await act(page, 'Move');
