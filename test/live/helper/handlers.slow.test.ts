@@ -6,7 +6,15 @@ import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { pythons, runPython } from './python.ts';
 
 const CASES = join(PROJECT_ROOT, 'test', 'live', 'helper', 'handler_cases.py');
-const SETUP_FIELDS = ['packages', 'pages', 'platform', 'python', 'skipsAnnouncement', 'status'];
+const SETUP_FIELDS = [
+  'identity',
+  'packages',
+  'pages',
+  'platform',
+  'python',
+  'skipsAnnouncement',
+  'status',
+];
 
 const found = await pythons();
 const missing = found.length > 0 ? '' : 'no Python with ipykernel';
