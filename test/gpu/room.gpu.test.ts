@@ -56,6 +56,11 @@ onPretend(
     await lab.interrupt(ann);
     await dropped.done;
     assert.not.match(textOf(dropped.outputs), 'Run it again');
+    // JAX allocates again before Python sees the interrupt.
+    const retried = lab.start(ann, 'try: mb(6000); print()\nfinally: mb(6000)');
+    await lab.untilShown(retried, WAITS);
+    await lab.interrupt(ann);
+    assert.is((await retried.done)['status'], 'error');
     assert.is(await ann.printed('print(mb(1))'), '1');
     const cell = lab.start(ann, 'print(mb(6000))');
     await lab.untilShown(cell, WAITS);

@@ -66,6 +66,10 @@ export class Supervisor {
   /** Resolves when all earlier processes are gone. */
   #ended: Promise<unknown> = Promise.resolve();
   #awaitingIdle: (() => void)[] = [];
+  /** the failed GPU allocations that wait for an answer */
+  #allocations = 0;
+  /** The cell whose wait was interrupted. JAX allocates again before Python sees the interrupt. */
+  #stoppedWaiting: object | undefined;
 
   constructor(deps: SupervisorDependencies) {
     this.#deps = deps;
@@ -144,12 +148,11 @@ export class Supervisor {
     const { cell } = this.state;
     const { sharedRun } = this;
     const giveUpAt = cell?.phase.is === 'preparing' ? now() + MAX_LOAD_WAIT_MS : Infinity;
+    const mayWait = cell !== undefined && cell !== this.#stoppedWaiting;
     const isInCell = (): boolean =>
-      cell !== undefined &&
-      cell === this.state.cell &&
-      cell.result === undefined &&
-      now() < giveUpAt;
-    const room = devices.makeRoom({ ...request, isInCell });
+      mayWait && cell === this.state.cell && cell.result === undefined && now() < giveUpAt;
+    this.#allocations++;
+    const room = devices.makeRoom({ ...request, isInCell }).finally(() => this.#allocations--);
     if (sharedRun !== undefined) return sharedRun.awaitRoom(room, request.signal);
     return this.betweenCells.explainRefusal(room.then((answer) => answer === 'made'));
   }
@@ -207,6 +210,7 @@ export class Supervisor {
         this.#runtime?.resume();
         break;
       case 'interrupt':
+        if (this.#allocations > 0) this.#stoppedWaiting = this.state.cell;
         if (this.#runtime !== undefined && this.state.process?.is !== 'starting')
           inBackground(log, 'a cell was not interrupted', this.#runtime.interrupt(), { kernel });
         break;

@@ -18,7 +18,7 @@ import type { Quotas } from '../users/quotas.ts';
 import { startsWithoutGpus, type TakeGpus } from './on-demand.ts';
 
 /** A cell plainly uses a GPU if its code, or what the check of its code has found, says so. */
-const NAMES_GPU = /cuda|\bgpus?\b|looked for one/i;
+const NAMES_GPU = /cuda|\bgpus?\b|device_put|device_map|looked for one/i;
 
 export interface AllowanceOptions extends Uses<'loop' | 'expected'> {
   hosts: Hosts;
