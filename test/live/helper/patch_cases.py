@@ -35,7 +35,7 @@ first = nodes[3].tags
 '''
 # What a cell may do; `a` and `b` are nodes.
 CHANGES_OF = '''
-a.n += 1
+a.n = a.n + 1 if type(a.n) is int else 1
 a.n = 'text %d' % b.n if type(b.n) is int else 0.5
 a.next = b
 a.next, b.next = b.next, a.next
