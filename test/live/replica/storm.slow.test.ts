@@ -122,7 +122,10 @@ async function stopDuringTraining(world: World, gateway: FakeGateway): Promise<v
   assert.ok(await world.run(60_000, () => executor() !== undefined), 'the training begins');
   await world.run(world.random() * 2_000);
   const stopped = world.random() < 0.5 ? [executor()!] : placedHosts(world);
-  const processes = stopped.map(({ python }) => python!);
+  // A stop of Docker alone does not reach a process that is still starting.
+  const processes = stopped
+    .map(({ python }) => python!)
+    .filter((each) => each.state !== 'starting');
   for (const host of stopped) stopInOrder(world, host, 200 + world.random() * 4_000);
   await world.run(KILLED_AFTER_MS + 10_000);
   assert.ok(
