@@ -124,7 +124,7 @@ test("a job's log skips notes on lost outputs by their kind, and those of old ag
   job.note = (text) => noted.push(text) > 0;
   for (const message of [
     lossNote('in other words', parent, ''),
-    streamNote('NotebookOS: 2 output messages were lost here.', parent, 'nbos'),
+    streamNote('[nbos] 2 output messages were lost here.', parent, 'nbos'),
     streamNote('nothing is lost here', parent, ''),
   ])
     kit.controlPlane.delivery.broadcast(kernel, message);
