@@ -18,7 +18,10 @@ export type Verdict =
   | { readonly is: 'passed'; readonly whyNoExportable?: string }
   | { readonly is: 'untried' | 'failed' | 'impossible'; readonly reason: string };
 
-/** Runs trials, and stores their verdicts. No method rejects. */
+/**
+ * Tests whether parking and waiting for memory work with a host's driver, and stores the results.
+ * No method rejects.
+ */
 export interface ParkingTrials {
   /** The model of each GPU. */
   readonly models: readonly string[];
@@ -59,7 +62,7 @@ const MIN_SPARE_MB = 1_024;
 /** The pause after a trial without an answer. It doubles each time. */
 const RETRY_MS = 10_000;
 const MAX_RETRY_MS = 24 * 3_600_000;
-/** The longest that a host's first cells wait for the verdict on the stand-in. */
+/** The longest that a host's first cells wait for the test of our libcuda.so.1 wrapper. */
 const MAX_STAND_IN_WAIT_MS = 60_000;
 const WAITING: Verdict = { is: 'untried', reason: '' };
 

@@ -162,7 +162,7 @@ export interface CudaDependencies {
   runningCell(): { hasGpus: boolean } | undefined;
   /** Whether the process computes or waits for a core, which explains a late answer. */
   isRunnable(): boolean;
-  /** Whether an allocation waits for room, which it may do with Python's GIL. */
+  /** Whether a GPU allocation waits for memory. It may hold the GIL, so Python cannot answer. */
   isWaitingForRoom(): boolean;
 }
 

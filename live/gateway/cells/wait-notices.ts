@@ -304,7 +304,7 @@ export class WaitNotices {
     if (execution?.state === 'gpu-wait') {
       const { mustStay, awaitsOwnGpus } = this.#core.whyWaits(execution);
       const pin = mustStay && kernel.holds ? `${WAITS_FOR_PIN}${kernel.holds}.` : undefined;
-      // A place in the queue would mislead, since only these GPUs will do.
+      // The cell can only use its process's GPUs, so its place in the queue says nothing.
       if (awaitsOwnGpus)
         return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);
       const kind = execution.gpuType && ` ${gpuTypeText(execution.gpuType)}`;

@@ -19,7 +19,8 @@ export async function neighboursOf(
   meter: GpuMeter,
   kernel: string,
 ): Promise<Neighbours> {
-  // The driver already shows a part of a leaving neighbour's memory as free.
+  // Wait for kernels that are giving up their GPU memory. The driver already reports part of it as
+  // free, so it would be counted twice.
   const isLeaving = (other: string): boolean =>
     other !== kernel && gpus.requests.wayOut(other) !== undefined;
   const giveUpAt = performance.now() + MAX_SETTLING_MS;
