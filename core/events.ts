@@ -244,7 +244,7 @@ export interface CellSubmitted {
   wholeGpus?: boolean | undefined;
   /** set if the same code has failed on a shared GPU before */
   repeat?: Repeat | undefined;
-  /** the user has interrupted the cell before, after being told that another GPU is free */
+  /** the user was told that another GPU is free, and has interrupted the cell to run it there */
   leavesGpu?: true | undefined;
   /** equal for one user's jobs that run the same program, and so need about the same memory */
   sweep?: string | undefined;

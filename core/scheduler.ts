@@ -277,7 +277,7 @@ export class Core {
     return state.effects;
   }
 
-  /** Why a cell in the queue waits. Like every question, this changes nothing. */
+  /** Why a queued cell is waiting. Does not change the scheduler's state. */
   whyWaits(cell: Execution): WaitReport {
     return reportWait(this.state, cell);
   }

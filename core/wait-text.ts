@@ -2,8 +2,9 @@ import { MAX_JOBS_PER_GPU } from './allocation/sweeps.ts';
 import type { Cause, Objection, Shortage, WaitReport } from './state/plan.ts';
 
 /**
- * The words for every reason to wait for GPUs. A cell's note, the status, `nbos explain` and the
- * pages all use them. They name no other user, and no time: that depends on when other cells end.
+ * The messages that explain why a cell waits for GPUs. Cell notes, the status, `nbos explain` and
+ * the web pages all use them. The messages name no other user. They also predict no waiting time,
+ * because that depends on when other cells end.
  */
 
 const CAUSES: Readonly<Record<Cause, string>> = {
@@ -61,7 +62,10 @@ const ORIGINS: Readonly<Record<NonNullable<Shortage['origin']>, string>> = {
 export const FREE_GPU_ADVICE =
   'Another GPU is free. To move there with your variables, interrupt this cell and run it again.';
 
-/** The sentences for a wait; '' if its place in the queue says it all. `gbText` formats MB. */
+/**
+ * Explains a wait in sentences, or returns '' if the cell's position in the queue is explanation
+ * enough. `gbText` formats a size that is given in MB.
+ */
 export function waitText(
   { cause, shortage, objection }: WaitReport,
   gbText: (mb: number) => string,

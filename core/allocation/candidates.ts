@@ -87,7 +87,8 @@ export function candidatesOf(
   const use = gpuUseOf(session);
   if (rules.wantsLargest(state, use, cell)) {
     const mostMb = Math.max(...candidates.map(freeableMb));
-    // GPUs of one model differ a little in what the driver and a display keep of them.
+    // Allow a margin: GPUs of one model differ a little in the memory that the driver and a
+    // display use.
     return candidates.filter((each) => withMarginMb(freeableMb(each)) >= mostMb);
   }
   const largestMb = candidates.reduce((max, each) => Math.max(max, usableMb(each)), 0);
@@ -115,7 +116,10 @@ function usableMb(candidate: Candidate): number {
   return sizeMb(candidate) - candidate.host.gpus[candidate.gpu]!.outsideMb;
 }
 
-/** The usable memory without that of neighbours which can be neither parked nor restarted. */
+/**
+ * The GPU's usable memory, minus the memory of neighbouring processes that can be neither parked
+ * nor restarted.
+ */
 function freeableMb(candidate: Candidate): number {
   const { host, gpu, proc } = candidate;
   let mb = usableMb(candidate);

@@ -24,7 +24,8 @@ export function commit(state: State, cell: Execution, plan: Plan): void {
   const host = state.hosts[plan.host]!;
   const session = state.sessions[cell.session]!;
   if (cell.host !== -1) {
-    // The cell has had its share of the host since its migration began. Only the GPUs may change.
+    // The host's resources were allocated to the cell when its migration began. Only the choice of
+    // GPUs may still change.
     if (!state.keepsGpus || plan.devices === 0) return;
     releaseHeldGpus(state, host, cell.container);
     exchangeDevices(state, cell, plan.devices);

@@ -10,11 +10,14 @@ import { planHandover } from './handover.ts';
 import { gpuHostOf } from './host-view.ts';
 
 /**
- * Finds a way out for cells that take turns on one GPU while another is free. A cell that has begun
- * cannot move, so its user must interrupt it and run it again; see `CellSubmitted.leavesGpu`.
+ * Detects cells that take turns on one GPU while another GPU is free. A cell that has started
+ * cannot move, so its user must interrupt the cell and run it again; see `CellSubmitted.leavesGpu`.
  */
 
-/** Whether the candidate is another GPU than the notebook's, runs no cell, and has room for it. */
+/**
+ * Whether the cell could move to the candidate GPU: the GPU is not the notebook's current GPU, no
+ * cell is using it, and it has enough memory.
+ */
 export function isFreeFor(state: State, cell: Execution, candidate: Candidate): boolean {
   const { host, gpu, proc, isMove } = candidate;
   if (!isMove || host.state !== 'up' || !isShareable(host.gpus[gpu])) return false;
@@ -30,8 +33,9 @@ export function isFreeFor(state: State, cell: Execution, candidate: Candidate): 
 }
 
 /**
- * Whether the cell should start again on a free GPU: cells take turns on its own, and of those that
- * could move, it has run least. `canMove` says whether a session's variables survive a new process.
+ * Whether the user should run the cell again on a free GPU. True if several cells take turns on the
+ * cell's GPU, and this cell has run for the shortest time among the cells that could move.
+ * `canMove` says whether a session's variables survive a restart of its process.
  */
 export function shouldStartAgain(
   state: State,
@@ -42,7 +46,8 @@ export function shouldStartAgain(
   const { state: at, turn, sharedDevice, ranOn } = cell;
   const [gpu = -1, another] = at === 'suspended' ? devicesIn(turn!.pause!.devices) : [sharedDevice];
   if (gpu === -1 || another !== undefined) return false;
-  // Cells that wait for something else than each other gain nothing when one of them leaves.
+  // Ignore cells that wait for user input or for quota, or that do not use the GPU: they gain
+  // nothing when another cell leaves.
   const rivals = cellsOn(state, state.hosts[ranOn]!, gpu).filter(
     (each) => each.turn!.prompt !== 'open' && !each.isOverQuota && !isOffGpu(state, each),
   );

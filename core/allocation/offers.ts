@@ -28,15 +28,18 @@ import { evictionAt, overflowAt, waitingSince } from './thrashing.ts';
 
 /** Finds the GPUs on which a cell can start beside others, and when. */
 
-/** After this wait a cell also moves to a fuller GPU, since its own may never give it a turn. */
+/**
+ * After waiting this long, a cell may also move to a more crowded GPU, because it may never get a
+ * turn on its current GPU.
+ */
 const MAX_HOME_WAIT_MS = 300_000;
 
-/** What a GPU has for a cell. */
+/** The planner's answer for one cell on one GPU: when the cell could start there, and how. */
 export interface Offer {
   readonly candidate: Candidate;
   /**
-   * the cell should wait until then, because the GPU may soon be had more cheaply; Infinity if the
-   * GPU has no room
+   * The time until which the cell should wait, because starting on this GPU may soon cost less.
+   * Infinity if the GPU has no room.
    */
   readonly readyAt: number;
   /** why the cell cannot start before `readyAt` */
@@ -69,7 +72,7 @@ export function busyMs(state: State, { host, gpu }: Candidate): number {
   return Math.max(0, ...cells.map((each) => expectedMs(state, each)));
 }
 
-/** What the cell gets on this GPU, and when. */
+/** Computes when the cell could start on the candidate GPU, and with which plan. */
 export function offerAt(state: State, cell: Execution, candidate: Candidate): Offer {
   const refuse = (cause: Cause, readyAt = Infinity): Offer => ({ candidate, readyAt, cause });
   const { host, proc, gpu } = candidate;
@@ -112,7 +115,7 @@ function whyBlocked(
   return busy.some(waits) ? 'waiting-cell' : 'busy';
 }
 
-/** The figures of the cell's wait for this GPU. */
+/** How much memory the waiting cell needs on this GPU, and how much is available. */
 export function shortageAt(state: State, cell: Execution, candidate: Candidate): Shortage {
   const { host, gpu, proc } = candidate;
   const claim = claimOf(state, cell, candidate);
@@ -176,7 +179,8 @@ export function isNewcomer({ host, gpu }: Candidate, claim: MemoryClaim | undefi
 
 /**
  * Whether a move would take the notebook to a GPU on which cells already take turns, and which has
- * no fewer cells than its own. A suspended cell cannot leave, so the room there is soon taken back.
+ * at least as many cells as the notebook's current GPU. Free memory on such a GPU does not last,
+ * because its suspended cells cannot resume anywhere else.
  */
 export function isFullerThanHome(
   state: State,

@@ -37,7 +37,10 @@ export function candidatesFor(state: State, cell: Execution): Candidate[] {
   return all.filter(({ host }) => isOpen(host));
 }
 
-/** A cell whose user has been promised a free GPU goes there, as long as there is one. */
+/**
+ * The shared GPUs that the cell may use. If the user was advised to run the cell again on a free
+ * GPU, only free GPUs are returned, as long as any exist.
+ */
 function sharedPlaces(state: State, cell: Execution): Candidate[] {
   const all = candidatesOfCell(state, cell);
   if (!cell.sharing!.leavesGpu || cell.state === 'suspended') return all;
@@ -58,7 +61,9 @@ export function planAt(
   return offer.readyAt <= state.now ? offer.plan : undefined;
 }
 
-/** The place on a copy of its host, on which the running cells `without` have been suspended. */
+/**
+ * Returns the candidate with a copy of its host on which the running cells `without` are suspended.
+ */
 export function placeWithout(
   state: State,
   place: Candidate,

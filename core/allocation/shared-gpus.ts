@@ -45,7 +45,10 @@ export function planSharedGpu(
   return offer === 'wait' ? WAIT.policy : offer.plan!;
 }
 
-/** The wait of a cell for which no offer is ready. Its cause is that of the most promising GPU. */
+/**
+ * Builds the `Wait` of a cell that cannot start on any offered GPU yet. The reported cause comes
+ * from the most promising GPU.
+ */
 function waitAmong(state: State, cell: Execution, offers: readonly Offer[]): Wait {
   const first = minBy(offers, ({ readyAt }) => [readyAt])!;
   const timer =

@@ -12,7 +12,7 @@ import { offerAt } from './offers.ts';
 import { candidatesFor, placeWithout, planFor } from './plan.ts';
 import { fewestVictims, fitIntoHostMemory, runsAt, worthTrying } from './preempt.ts';
 
-/** Asks the planner why a cell waits now, for displays. Changes nothing. */
+/** Asks the planner why a cell is waiting, in order to tell users. Does not change the state. */
 export function reportWait(state: State, cell: Execution): WaitReport {
   if (cell.turn?.prompt === 'open') return { cause: 'no-gpus', objection: 'prompt' };
   const wait = isDeferred(cell) ? WAIT.policy : planFor(state, cell);
@@ -27,7 +27,8 @@ export function reportWait(state: State, cell: Execution): WaitReport {
     const isForCells = ['running-cells', 'taken-whole', 'unshareable'].includes(cause);
     if (!isForCells || place === undefined) return report;
     if (objection !== undefined) return { ...report, objection };
-    // Suspending every cell would not be enough, so the cause is what would then remain.
+    // The cell might not start even if all running cells were suspended. In that case, report the
+    // obstacle that would remain.
     const rest = offerAt(state, cell, placeWithout(state, place, runningAt(state, place)));
     return rest.readyAt > state.now ? { ...report, cause: rest.cause } : report;
   }
@@ -44,8 +45,8 @@ function runningAt({ runs }: State, place: Candidate): Execution[] {
 }
 
 /**
- * The objection that keeps the cell waiting in the place where it can have its turn soonest.
- * Undefined if no suspensions would give it a plan.
+ * Why running cells are not suspended for the waiting cell, at the place where that objection ends
+ * soonest. Undefined if suspending cells would not let the cell start anywhere.
  */
 function objectionAmong(
   state: State,
@@ -67,7 +68,10 @@ function objectionAmong(
   return OBJECTIONS[minBy(ranks, (rank) => [rank]) ?? -1];
 }
 
-/** How the process of the kernel's previous cell limits the GPUs that this one can have. */
+/**
+ * Whether the process that ran the kernel's previous cell ties this cell to particular GPUs; see
+ * `WaitReport`.
+ */
 function tiesOf(state: State, cell: Execution, awaitsProcess: boolean) {
   const { replicas, lastReplica, pinned } = state.sessions[cell.session]!;
   const last = replicas[lastReplica];

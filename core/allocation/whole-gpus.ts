@@ -52,8 +52,8 @@ export function planMigration(state: State, cell: Execution, host: Host): Plan {
 }
 
 /**
- * Plans anew for a cell whose GPUs were allocated before its replica migrated. Undefined if a busy
- * or stuck process occupies the best GPUs.
+ * Chooses GPUs again for a cell whose GPUs were allocated before its replica migrated. Returns
+ * undefined if a busy or stuck process occupies the best GPUs.
  */
 export function planAfterMigration(state: State, cell: Execution): Plan | undefined {
   const host = state.hosts[cell.host]!;

@@ -32,7 +32,10 @@ export function stillWaits(state: State, { wait }: Execution, host: Host, freed:
   return !isDueElseWake(state, host, Math.min(wait.timer?.at ?? Infinity, retryAt));
 }
 
-/** Admission and the patience for an idle neighbour depend on the whole host, not on one GPU. */
+/**
+ * Whether a wait with this cause can end through a change on another GPU of the host. Admission
+ * control and the delay before evicting an idle notebook both depend on the whole host.
+ */
 function dependsOnOtherGpus(cause: Cause): boolean {
   return cause === 'crowded' || cause === 'just-used';
 }

@@ -167,8 +167,9 @@ export function awaitMemory(state: State, event: MemoryAwaited): void {
   const runsShared = execution.claim !== undefined && turn.pause === undefined;
   if (execution.state === 'running' && runsShared) {
     const proc = processIn(state.hosts[ranOn]!, execution.container);
-    // A host refuses a planned move that would lose a value. The cell must then wait for the GPU
-    // that it really has, or it would be resumed at once, again and again.
+    // Use the process's actual GPU, which is not the planned GPU if the host refused a move that
+    // would lose a variable. A cell that waited for the planned GPU would be resumed at once and
+    // suspended again, in a loop.
     const devices =
       hasCuda(proc) && proc!.cards.length === 1 ? proc!.devices : devicesOf(execution);
     // PyTorch empties its cache before it waits for memory, so no cache is left to free. The

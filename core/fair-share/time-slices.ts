@@ -26,7 +26,7 @@ const SCALE_OUT_SLICES = 10;
 /** The weakest verdict that is of use to a claimant: 'now' if it cannot wait for its victims. */
 export type Consent = Exclude<Verdict, 'never'>;
 
-/** The objections that end by themselves, so that a waiting cell may reserve GPUs in advance. */
+/** Whether the objection ends by itself, so that the waiting cell may reserve GPUs in advance. */
 function isPassing(objection: Objection): boolean {
   return objection === 'under-way' || objection === 'time-slice' || objection === 'slow-to-park';
 }
@@ -64,7 +64,9 @@ function hasRoom(state: State, victim: Execution, claimant: Execution): boolean 
   return victim.state === 'suspending' || victim.turn!.usedMb < roomMb(state, victim, claimant);
 }
 
-/** Why the claimant does not outrank the victim; undefined if it does. */
+/**
+ * Why the waiting cell `claimant` does not outrank the running cell `victim`; undefined if it does.
+ */
 function objectionByRank(
   state: State,
   claimant: Execution,
@@ -141,7 +143,10 @@ function awaitsNewHost({ config, now }: State, { nominated, waitingSince }: Exec
   return isComing && now - waitingSince < SCALE_OUT_SLICES * config.timeSliceMs;
 }
 
-/** Why the claimant should not take a turn that is due, or will be; undefined if it should. */
+/**
+ * Why the waiting cell `claimant` should not preempt `victim`, even when its turn is due. Undefined
+ * if there is no such reason.
+ */
 function objectionOfClaimant(
   state: State,
   victim: Execution,
@@ -159,7 +164,10 @@ function objectionOfClaimant(
   return !givesWayAtOnce(victim) && awaitsNewHost(state, claimant) ? 'new-host' : undefined;
 }
 
-/** Why the running cell `victim` is not suspended for the waiting cell `claimant` now, if at all. */
+/**
+ * Why the running cell `victim` may not be suspended now for the waiting cell `claimant`. Undefined
+ * if it may be suspended.
+ */
 export function objectionTo(
   state: State,
   victim: Execution,
@@ -177,7 +185,7 @@ export function verdictFor(
   claimant: Execution,
   min: Consent,
 ): Verdict {
-  // Most victims are within their time slice, and need no look at the host's memory.
+  // Fast path: most victims are within their time slice, so skip the check of the host's memory.
   if (min === 'now' && objectionInTurn(state, victim, claimant) !== undefined) return 'never';
   const objection = objectionTo(state, victim, claimant);
   if (objection === undefined) return 'now';

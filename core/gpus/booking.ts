@@ -12,9 +12,12 @@ import {
 const MARGIN_SHARE = 0.05;
 /** With less free memory than this, a process cannot start CUDA and do anything with it. */
 const MIN_CONTEXT_MB = 256;
-/** The room for a usual CUDA context. */
+/** The GPU memory that a typical CUDA context needs. */
 export const CONTEXT_ROOM_MB = 512;
-/** The driver itself takes up to this much without asking for room, as for a kernel's first launch. */
+/**
+ * The driver allocates up to this much GPU memory without asking the agent for room, for example
+ * when a CUDA kernel is first launched.
+ */
 export const RESERVE_MB = CONTEXT_ROOM_MB;
 /** A GPU refuses allocations while its driver still shows up to this much as free. */
 export const UNUSABLE_MB = 128;

@@ -25,7 +25,9 @@ export interface Holding {
   readonly isStuck?: true;
   /** set for a waiting cell whose GPU state is in host memory */
   readonly isParked?: true;
-  /** for a cell in the queue: the memory that it needs in all, with what it has on its GPU */
+  /**
+   * for a queued cell: the total GPU memory that it needs, including memory that it already holds
+   */
   readonly neededMb?: number;
 }
 

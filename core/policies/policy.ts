@@ -169,8 +169,9 @@ export interface PolicyParts {
    */
   readonly order?: (a: ExecutionView, b: ExecutionView, state: PolicyState) => number;
   /**
-   * Whether users take turns in every `queueOrder`: long cells are suspended for others, and a
-   * failed allocation waits for memory. Without it, they do so only with `queueOrder=fair`.
+   * Whether users take turns under every `queueOrder`: long cells are suspended for other cells,
+   * and a failed GPU allocation waits for memory. Otherwise users take turns only with
+   * `queueOrder=fair`.
    */
   readonly takesTurns?: boolean;
   /** Period of `onTimer`, ms. */

@@ -132,7 +132,11 @@ export function hashedText(effects: readonly Effect[]): string {
   return `${JSON.stringify(decided, hasWait ? withoutExplanation : undefined)}\n`;
 }
 
-/** A cancelled cell's reply holds its `Wait`. The cause is no decision, and 0.7.0 hashed none. */
+/**
+ * JSON replacer that omits `cause` and `shortage` from the `Wait` in a cancelled cell's reply.
+ * These fields only explain a decision, and must stay out of the hash so that journals of version
+ * 0.7.0 still match on replay.
+ */
 function withoutExplanation(key: string, value: unknown): unknown {
   return key === 'wait' && value ? { ...value, cause: undefined, shortage: undefined } : value;
 }

@@ -104,7 +104,10 @@ export function allocate(state: State, execution: Execution, host: Host, wanted 
   allocatePart(state, execution, execution, wanted);
 }
 
-/** Gives an execution as many other whole GPUs of its host, which must be free or its own. */
+/**
+ * Replaces an execution's whole GPUs with the same number of GPUs on the same host. Each new GPU
+ * must be free or already belong to the execution.
+ */
 export function exchangeDevices(state: State, execution: Execution, devices: number): void {
   const host = state.hosts[execution.host]!;
   host.freeDevices = (host.freeDevices | execution.devices) & ~devices;

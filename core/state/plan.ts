@@ -21,41 +21,44 @@ export interface Plan {
   readonly isOverflow: boolean;
 }
 
-/** The rule that keeps a cell from starting. `wait-text.ts` words each. */
+/** The rule that keeps a cell from starting. `wait-text.ts` has the message for each cause. */
 export type Cause =
   /** no host that the cell can use has enough idle GPUs */
   | 'no-gpus'
-  /** a suspended cell's host does not take it back yet */
+  /** the cell is suspended, and its host cannot resume it yet */
   | 'paused'
   /** a suspended cell would exceed its user's limit on GPUs */
   | 'quota'
-  /** the policy's `gpu` has said so */
+  /** the policy's `gpu` hook has told the cell to wait */
   | 'policy'
-  /** the cell could start, but the queue has not come to it */
+  /** the cell could start, but the scheduler has not reached it in the queue yet */
   | 'in-line'
   | 'reserved'
   | 'out-of-use'
-  /** another cell has the GPU to itself, by its own request or because the GPU is `unshareable` */
+  /** another cell has the whole GPU, because that cell asked for it or the GPU is `unshareable` */
   | 'taken-whole'
   | 'unshareable'
-  /** the memory is held by running cells, or by a cell that waits itself */
+  /** the GPU memory is held by running cells, or by a cell that is itself waiting for memory */
   | 'running-cells'
   | 'waiting-cell'
-  /** the memory is held by a process between cells, which cannot give way at all, or not yet */
+  /**
+   * the GPU memory is held by a process that runs no GPU cell, and that cannot be evicted at all
+   * (`stuck`) or not yet
+   */
   | 'stuck'
   | 'busy'
   | 'just-used'
-  /** see `overflowAt` */
+  /** admission control holds the cell back, because the host is full; see `overflowAt` */
   | 'crowded'
-  /** see `sweepReadyAt` */
+  /** the job may not yet join its user's other jobs on the GPU; see `sweepReadyAt` */
   | 'sweep-unmeasured'
   | 'sweep-full'
-  /** see `leaveAt` */
+  /** the notebook may not move to another GPU yet; see `leaveAt` */
   | 'before-move';
 
 /**
- * Why a running cell is not suspended for a waiting one, from the objection that passes soonest to
- * the one that lasts longest.
+ * The reasons why a running cell is not suspended for a waiting cell, ordered from the
+ * shortest-lived reason to the longest-lived.
  */
 export const OBJECTIONS = [
   'under-way',
@@ -76,23 +79,28 @@ export const OBJECTIONS = [
 ] as const;
 export type Objection = (typeof OBJECTIONS)[number];
 
-/** The figures of a wait for a shared GPU. */
+/** How much memory a waiting cell needs on a shared GPU, and how much is available. */
 export interface Shortage {
   readonly host: number;
   readonly gpu: number;
-  /** what the cell needs in all, with what its process already holds there */
+  /** the total memory that the cell needs, including memory that its process already holds there */
   readonly needMb: number;
-  /** what others leave of the GPU */
+  /** the GPU memory that other processes leave for the cell */
   readonly roomMb: number;
   readonly totalMb: number;
   /** where `needMb` comes from, unless it is the notebook's present size */
   readonly origin: 'context' | 'repeat' | 'sweep' | 'earlier-size' | undefined;
 }
 
-/** Why a cell cannot run now. `reason` tells the scheduler what to try next, and `cause` tells users. */
+/**
+ * Why a cell cannot run now. `reason` tells the scheduler what to try next, and `cause` selects the
+ * message for users.
+ */
 export type Wait = { readonly kind: 'wait'; readonly cause: Cause } & (
   | {
-      /** `own-gpus`: the kernel's state is worth waiting for, on its GPUs or its replica */
+      /**
+       * `own-gpus`: the cell waits for the GPUs or the replica that already hold its kernel's state
+       */
       readonly reason: 'no-gpus' | 'own-gpus' | 'paused' | 'policy';
     }
   /** No GPU that the cell could share has room, or making room costs more than waiting. */
@@ -107,14 +115,17 @@ export type Wait = { readonly kind: 'wait'; readonly cause: Cause } & (
     }
 );
 
-/** A wait as displays show it: the planner's cause, and why suspending others does not end it. */
+/**
+ * A wait as it is shown to users: the planner's cause, and the reason why no running cell is
+ * suspended for the waiting cell.
+ */
 export interface WaitReport {
   readonly cause: Cause;
   readonly shortage?: Shortage | undefined;
   readonly objection?: Objection | undefined;
-  /** the cell waits for the very GPUs of its kernel's process, on which another cell runs */
+  /** the cell waits for the GPUs that its kernel's process uses, and another cell runs on them */
   readonly awaitsOwnGpus?: boolean;
-  /** other GPUs would do if its process did not have to stay */
+  /** the cell cannot use other GPUs, because its kernel's process cannot be moved */
   readonly mustStay?: boolean;
 }
 

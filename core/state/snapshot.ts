@@ -215,7 +215,10 @@ function dropReservedHosts(snapshot: Snapshot): void {
   Object.assign(snapshot, { reservations: 0 });
 }
 
-/** Up to 0.7.0, any other order than `fair` switched turns off, so its cells have none yet. */
+/**
+ * Adds the missing `turn` state to the cells of a snapshot in which users did not take turns.
+ * Version 0.7.0 and earlier wrote such snapshots for every `queueOrder` other than `fair`.
+ */
 function beginTurns(snapshot: Snapshot): void {
   dropReservedHosts(snapshot);
   for (const cell of snapshot.executions.slots) {

@@ -281,8 +281,9 @@ function queueComparator(
 }
 
 /**
- * Whether cells are suspended for others, and wait for memory. A strict order rules that out,
- * because a suspended cell at the head of the queue would hold up all hosts.
+ * Whether cells can be suspended for other cells, and can wait for GPU memory. `strictOrder` keeps
+ * a policy from enabling this, because a suspended cell at the head of the queue would block all
+ * hosts.
  */
 export function usersTakeTurns({ takesTurns }: Policy, config: Config): boolean {
   if (config.queueOrder === 'fair') return true;
@@ -295,7 +296,7 @@ export function usersTakeTurns({ takesTurns }: Policy, config: Config): boolean 
 export function viewOf(execution: Execution, now = -1): ExecutionView {
   const { model, user, priority, deadlineMs, expectedPeakMb } = execution.job ?? NO_JOB_FACTS;
   const running = execution.state === 'running' && now >= 0;
-  // A suspended cell has run until its pause began.
+  // For a suspended cell, count the run time up to the start of its pause.
   const until = running ? now : execution.turn?.pause?.since;
   return {
     id: execution.id,

@@ -223,8 +223,9 @@ export function byExpectedTime(a: Execution, b: Execution): number {
 }
 
 /**
- * What comes before any order while users take turns: interrupted cells, then starved cells, then
- * ordinary cells, then background cells, and within each group the higher priority.
+ * The comparison that precedes the configured queue order while users take turns: interrupted
+ * cells, then starved cells, then ordinary cells, then background cells, and within each group the
+ * higher priority first.
  */
 export function byPrecedence({ turn: left }: Execution, { turn: right }: Execution): number {
   const groupOf = (urgency: number) => (urgency === URGENCY.fresh ? URGENCY.none : urgency);

@@ -15,7 +15,7 @@ export interface ReplicaView {
   held(): string;
   /** Whether the log has all changes that the process has made. */
   isSaved(): boolean;
-  /** Whether `%keep` has named the current state, which is still to be verified. */
+  /** Whether `%keep` has named the kernel's current state, and that state is not verified yet. */
   hasKeptToVerify(): boolean;
   /** A sentence on which variables survive the death of the process. */
   survivors(): string;

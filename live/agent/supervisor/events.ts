@@ -55,7 +55,7 @@ export interface CommandResult {
   readonly needsForce?: string;
   readonly change: HistoryChange;
   readonly delta?: Delta;
-  /** See `GuestReply`. */
+  /** After an undo: the execution count that the variables returned to; see `GuestReply`. */
   readonly undoneTo?: number;
 }
 

@@ -66,9 +66,12 @@ export class Supervisor {
   /** Resolves when all earlier processes are gone. */
   #ended: Promise<unknown> = Promise.resolve();
   #awaitingIdle: (() => void)[] = [];
-  /** the failed GPU allocations that wait for an answer */
+  /** the number of failed GPU allocations that are waiting for the agent to make room */
   #allocations = 0;
-  /** The cell whose wait was interrupted. JAX allocates again before Python sees the interrupt. */
+  /**
+   * The cell that was interrupted while an allocation waited for memory. Its later allocations must
+   * not wait, because JAX allocates again before Python handles the interrupt.
+   */
   #stoppedWaiting: object | undefined;
 
   constructor(deps: SupervisorDependencies) {

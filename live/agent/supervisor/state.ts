@@ -152,7 +152,10 @@ export type SuspensionRequest =
 export type Task = { readonly cell?: Cell | undefined } & (
   | { readonly to: 'load' }
   | { readonly to: 'command'; readonly command: HistoryCommand }
-  /** Saves the earlier cells for a client that makes no pauses, and verifies a named state. */
+  /**
+   * Makes the next cell undoable: saves the results of earlier cells for a client that sends cells
+   * without pauses, and verifies a state that `%keep` has named.
+   */
   | { readonly to: 'prepare-undo' }
   /** Asks how many GPUs this code needs; see `KernelCuda.needs`. */
   | { readonly to: 'count'; readonly code: string; readonly onDemand: boolean }
