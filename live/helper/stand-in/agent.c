@@ -1,4 +1,4 @@
-// The requests to the host's agent, which agent/kernel/room/channel.ts answers.
+// Sends requests to the host's agent, which answers them in agent/kernel/room/channel.ts.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -15,7 +15,7 @@
 
 enum { MAX_LINE = 48 };
 
-// Goes through a descriptor, because the socket's path may be too long for an address.
+// Connects through a file descriptor, because the socket's path may be too long for an address.
 static int connect_to_agent(int link) {
   const char *path = getenv("NOTEBOOKOS_GPU_ROOM");
   int file = path ? open(path, O_PATH | O_CLOEXEC) : -1;
@@ -27,8 +27,9 @@ static int connect_to_agent(int link) {
   return result;
 }
 
-// A signal such as Ctrl-C ends the wait, but not those that arrive in the course of normal work.
-// There is no timeout, because the cell may wait for its turn. The agent's exit closes the socket.
+// Waits for the agent's answer. A signal such as Ctrl-C ends the wait, but routine signals are
+// blocked. There is no timeout, because the cell may be waiting for its turn. If the agent exits,
+// the socket closes.
 static int is_answered(int link) {
   sigset_t blocked;
   sigprocmask(SIG_BLOCK, NULL, &blocked);
@@ -38,7 +39,7 @@ static int is_answered(int link) {
   return ppoll(&(struct pollfd){link, POLLIN}, 1, NULL, &blocked) == 1;
 }
 
-// Replaces the request in `line` by its answer, which is empty after any trouble.
+// Sends the request in `line`, and overwrites it with the answer, which is empty after any error.
 static void ask(char line[MAX_LINE]) {
   int callers_errno = errno;
   ssize_t length = strlen(line), answered = 0;
@@ -59,7 +60,8 @@ int gets_room(size_t mb, int extra_mb) {
   return line[0] == 'y';
 }
 
-// The digits at `*text`. Newer C libraries rename strtol and sscanf, which older ones then lack.
+// Parses the digits at `*text`, and skips the separator after them. Avoids strtol and sscanf: newer
+// C libraries rename these symbols, so the result would not load with an older C library.
 static long read_number(const char **text) {
   long number = 0;
   for (; **text >= '0' && **text <= '9'; ++*text) number = 10 * number + **text - '0';

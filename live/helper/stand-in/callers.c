@@ -9,7 +9,8 @@
 
 enum { MAX_FRAMES = 24 };
 
-// Parts of the paths of libraries. Any other library is taken to give up.
+// How known libraries react to a failed allocation, by a substring of their path. Any other library
+// is assumed to give up.
 static const struct {
   const char *path;
   enum reaction reaction;
@@ -37,15 +38,16 @@ static int match(struct dl_phdr_info *library, size_t size, void *data) {
   return 0;
 }
 
-// dladdr would also search the library's symbols, of which TensorFlow has hundreds of thousands.
+// The path of the library that contains `address`. Faster than dladdr, which also searches the
+// library's symbols, of which TensorFlow has hundreds of thousands.
 static const char *library_at(const void *address) {
   struct search search = {(ElfW(Addr))address, ""};
   dl_iterate_phdr(match, &search);
   return search.path;
 }
 
-// The library that counts is the first one above this library and the CUDA runtime. So an allocation
-// of cuBLAS or cuDNN is not taken for PyTorch's.
+// The caller is the first library on the stack other than this library and the CUDA runtime. So an
+// allocation by cuBLAS or cuDNN is not mistaken for an allocation by PyTorch.
 enum reaction reaction_of_caller(void) {
   void *frames[MAX_FRAMES];
   int count = backtrace(frames, MAX_FRAMES);

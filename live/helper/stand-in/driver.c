@@ -1,7 +1,8 @@
-// A library that has the name of NVIDIA's driver, libcuda.so.1, and depends on the real one. It is
-// loaded first, so every library that opens the driver gets it. An allocation that fails then asks
-// the host's agent for room, and is tried again. Calls that are not defined here go straight to the
-// driver, and any trouble leaves the driver's own error.
+// The stand-in: a library that has the name of NVIDIA's driver, libcuda.so.1, and links to the real
+// driver. The stand-in is loaded first, so every library that opens the driver by name gets the
+// stand-in. When an allocation fails, the stand-in asks the host's agent for room and retries.
+// Functions that are not defined here go straight to the driver. If anything goes wrong, the caller
+// gets the driver's own error.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdint.h>
@@ -17,7 +18,7 @@ struct allocation_properties {
   int type, handle_types, location_type;
 };
 
-// A neighbour may take the room first.
+// An allocation may need several tries, because another kernel may take the freed memory first.
 enum { MAX_TRIES = 20 };
 
 // Calls the driver's own function.
@@ -28,7 +29,8 @@ enum { MAX_TRIES = 20 };
     real ? real(__VA_ARGS__) : NOT_FOUND;                        \
   })
 
-// Leaves a line in /proc/PID/maps, where other processes can read it while this one is blocked.
+// Adds a mapping called `name` to /proc/PID/maps, as a flag that other processes can read even
+// while this process is blocked.
 static void mark(int *is_marked, const char *name) {
   if (*is_marked) return;
   *is_marked = 1;
@@ -38,25 +40,30 @@ static void mark(int *is_marked, const char *name) {
   close(file);
 }
 
-// Whether a library has tried to start CUDA. Every kernel has the driver loaded, so that says nothing.
+// Whether a library has tried to start CUDA. A loaded driver does not show that, because the
+// stand-in loads the driver into every kernel.
 int nbos_is_used;
 
 static void mark_use(void) { mark(&nbos_is_used, "nbos-cuda-used"); }
 
-// This thread's last failed size, and the size at which its library has turned round before.
+// The size of this thread's last failed allocation, and the size that the calling library really
+// needs: the last size that failed before the library retried with an equal or larger size.
 static __thread size_t failed_bytes, needed_bytes;
 
-// Whether a failed allocation should disturb neighbours. A library first gets to help itself.
+// Whether a failed allocation should ask the agent for room. The calling library first gets the
+// chance to recover by itself, by emptying its cache or by asking for less.
 static int is_needed(size_t bytes, int is_piece) {
   enum reaction reaction = reaction_of_caller();
-  // PyTorch's expandable segments grow by equal pieces, so a repeat looks like a first failure.
+  // PyTorch's expandable segments grow in pieces of equal size, so a retry cannot be told from a
+  // first failure. Ask at once in that case.
   if (reaction == GIVES_UP || (reaction == EMPTIES_CACHE && is_piece)) return 1;
   if (bytes >= failed_bytes) needed_bytes = failed_bytes;
   failed_bytes = bytes;
   return bytes <= needed_bytes;
 }
 
-// A GPU refuses allocations while its driver still reports free memory, so later tries ask for more.
+// The free memory to ask for on top of the allocation. A GPU refuses allocations while its driver
+// still reports some free memory, so later tries ask for more.
 static int extra_mb(int tries) { return tries == 0 ? 0 : tries == 1 ? 128 : 512; }
 
 static size_t mb_of(size_t bytes) { return (bytes >> 20) + (bytes % (1 << 20) > 0); }
@@ -76,7 +83,7 @@ int cuInit(unsigned flags) {
   return DRIVER(cuInit, flags);
 }
 
-// The agent knows the size of a CUDA context.
+// The size 0 asks for room for a CUDA context, whose size the agent knows.
 int cuDevicePrimaryCtxRetain(void *context, int device) {
   RETURN_WITH_ROOM(1, 0, DRIVER(cuDevicePrimaryCtxRetain, context, device));
 }
@@ -100,8 +107,9 @@ int cuMemAllocManaged(void *pointer, size_t bytes, unsigned flags) {
   return DRIVER(cuMemAllocManaged, pointer, bytes, flags);
 }
 
-// The answer stays true, because cuDNN sizes its trials by it. The exception is the one call from
-// which TensorFlow derives a limit for the life of its process.
+// Reports the real free memory, because cuDNN sizes its benchmark workspaces by it. The exception
+// is the call from which TensorFlow derives its memory limit for the life of the process: that call
+// also counts other kernels' memory as free.
 int cuMemGetInfo_v2(size_t *free_bytes, size_t *total_bytes) {
   int result = DRIVER(cuMemGetInfo_v2, free_bytes, total_bytes);
   if (result != SUCCESS || !free_bytes || !total_bytes) return result;
@@ -115,8 +123,9 @@ int cuMemGetInfo_v2(size_t *free_bytes, size_t *total_bytes) {
 int cuGetProcAddress(const char *, void **, int, uint64_t);
 int cuGetProcAddress_v2(const char *, void **, int, uint64_t, void *);
 
-// The CUDA runtime looks all its functions up. They are recognised by their address, so that a later
-// version of a function, which may take other arguments, is left alone.
+// Replaces a driver function that cuGetProcAddress has found with its wrapper. The CUDA runtime
+// looks up all driver functions this way. Functions are matched by address, so that a newer version
+// of a function, which may take other arguments, is left alone.
 static int replaced(int result, void **function) {
 #define WRAPPED(name) {#name, name}
   static const struct {

@@ -2,15 +2,15 @@
 
 // agent.c
 
-// Waits until the agent has made room for `mb` more, or for a CUDA context if that is 0. Returns 0
-// if there will be no room. `extra_mb` is free memory that is wanted on top.
+// Waits until the agent has made room for `mb` more megabytes, or for a CUDA context if `mb` is 0.
+// Returns 0 if there will be no room. `extra_mb` is additional memory that should be free.
 int gets_room(size_t mb, int extra_mb);
 
 // The memory that other kernels hold on this kernel's GPU. gpu/stand_in.py calls this too.
 struct neighbours {
-  // what idle ones would give up for an allocation
+  // the memory that idle kernels would give up for an allocation
   long idle_mb;
-  // what the others hold, or have been promised
+  // the rest: the memory that other kernels would keep
   long busy_mb;
 };
 struct neighbours nbos_neighbours(void);
@@ -28,5 +28,5 @@ enum reaction {
 };
 enum reaction reaction_of_caller(void);
 
-// Whether TensorFlow is setting up its GPUs, for which it fixes a limit of memory.
+// Whether the caller is TensorFlow setting up its GPUs, which is when it fixes its memory limit.
 int is_tensorflow_starting(void *return_address);

@@ -1,9 +1,9 @@
 """Lets a tensor on a mapped blob grow in place, by `resize_` or `out=`, as the original could.
 
 PyTorch only grows memory that it has allocated itself, and a copy would cost each standby the size
-of the model. It has no call that makes other memory resizable (`_swap_data_ptr_` moves that
-property along with the memory), so this sets the two fields of its C++ storage that say so. Growing
-then copies the content to new memory and releases the map.
+of the model. PyTorch has no call that makes other memory resizable (`_swap_data_ptr_` moves that
+property along with the memory), so this module sets the resizable flag and the allocator in the
+C++ storage object. Growing then copies the content to new memory and releases the map.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ def find_fields() -> Fields | None:
     changed = [at for at in range(HEADER_BYTES, LEAST_BYTES) if before[at] != after[at]]
     if len(changed) != 1 or (before[changed[0]], bytes_of(borrowed)[changed[0]]) != (1, 0):
         return None
-    # The allocator is the one pointer after the flags that only allocated storages have.
+    # Find the allocator field: the only pointer after the flags that is equal in both storages that
+    # PyTorch allocated, and null in the borrowed storage.
     found = []
     for at in range((changed[0] // 8 + 1) * 8, LEAST_BYTES, 8):
         mine, others, borrowers = (int.from_bytes(bytes_of(each)[at:at + 8], sys.byteorder)

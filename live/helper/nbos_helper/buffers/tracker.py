@@ -56,7 +56,7 @@ class BufferTracker:
         # False makes `hashes` read every buffer, whatever its pages say.
         self.trusts_pages = True
         self.hashers = Hashers()
-        # The hashing threads protect the buffers that they read.
+        # Needed because the hashing threads also write-protect buffers; see `watch`.
         self.lock = threading.RLock()
         # Watched page ranges do not overlap: their starts in order, and whose they are.
         self.starts = []
@@ -91,10 +91,10 @@ class BufferTracker:
         return {**found, **unread}
 
     def watch(self, known: KnownBuffer, address: int, digest: Digest) -> None:
-        """Protects a buffer just before it is read, so that a write in between is seen next time.
+        """Write-protects a buffer just before it is hashed, so that any later write is detected.
 
-        A capture that gives way to a cell then has no protection to take back from the buffers
-        that it has not reached.
+        If a cell interrupts the capture, the buffers that were not hashed yet are still
+        unprotected, so no protection has to be undone.
         """
         with self.lock:
             if known.hash is digest and digest.view is not None:

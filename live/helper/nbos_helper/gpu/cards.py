@@ -104,7 +104,7 @@ class Cards:
             self.used_bytes = on_cards if own is None else own
 
     def free_bytes(self) -> int:
-        """What the driver shows as free on the fullest GPU of this process."""
+        """The free memory that the driver reports for the fullest of this process's GPUs."""
         with self.lock:
             is_on_gpu = self.has_started and not self.is_parked and self.driver is not None
             return min(self.driver.memory(), default=(0, 0))[0] if is_on_gpu else 0

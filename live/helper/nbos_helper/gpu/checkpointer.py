@@ -65,12 +65,20 @@ def uses_cuda(pid: int) -> bool:
 
 
 def has_communicator(pid: int) -> bool:
-    """`DataParallel` and JAX use NCCL without a process group. Its shared memory shows most."""
+    """Whether the process has an NCCL communicator.
+
+    `DataParallel` and JAX use NCCL without a process group, so this looks for NCCL's shared memory,
+    which reveals most communicators, and for PyTorch's NCCL threads.
+    """
     return b'/dev/shm/nccl-' in read(f'/proc/{pid}/maps') or has_thread(pid, b'pt_nccl_')
 
 
 def has_exportable_memory(pid: int) -> bool:
-    """By the mark of the driver's stand-in. Without a stand-in, by the libraries that create it."""
+    """Whether the process has GPU memory that could be exported to another process.
+
+    The libcuda.so.1 stand-in marks such a process. Without the stand-in, this looks for JAX and for
+    PyTorch's expandable segments, which create such memory.
+    """
     maps = read(f'/proc/{pid}/maps')
     if b'/gpu-room.so' in maps:
         return b'nbos-exportable-memory' in maps
@@ -162,9 +170,11 @@ def why_not_park(pids: Sequence[int], parks_exportable: bool) -> str:
 
 
 def inspect(pid: int, mark: str, held_mb: int, parks_exportable: bool, cgroups: str) -> dict:
-    """Stands in for parking.py, while the kernel `pid` holds its GIL and waits for GPU memory.
+    """Checks from outside whether the kernel `pid` can be parked.
 
-    Its background jobs have `mark` in their environment. `cgroups` is that module's source.
+    Used instead of parking.py while the kernel holds its GIL and waits for GPU memory. The kernel's
+    background jobs have `mark` in their environment. `cgroups` is the source code of the helper's
+    cgroups module.
     """
     jobs = [int(each) for each in os.listdir('/proc')
             if each.isdigit() and f'{mark}\0'.encode() in read(f'/proc/{each}/environ')]

@@ -32,7 +32,8 @@ class Driver:
         return self.library.cuInit(0) == 0 and self.device_count() > 0
 
     def contexts(self) -> Iterator[int]:
-        """Makes each of the process's contexts current in turn. Yields the error of that, or 0."""
+        """Makes each active context current in turn, and yields 0 or the error from retaining it.
+        """
         library = self.library
         for device in range(self.device_count()):
             flags, is_active, context = ctypes.c_uint(), ctypes.c_int(), ctypes.c_void_p()
@@ -58,7 +59,8 @@ class Driver:
         return sizes
 
     def synchronize(self, waits: bool = True) -> tuple[int, int]:
-        """Waits for all work of the process: (a fatal error or 0, bytes in use on its cards)."""
+        """Waits for the process's GPU work. Returns (a fatal error or 0, bytes used on its GPUs).
+        """
         results = [result or (self.library.cuCtxSynchronize() if waits else 0)
                    for result in self.contexts()]
         fatal = next((each for each in results if each in FATAL_ERRORS), 0)
@@ -79,13 +81,13 @@ class Driver:
 
 
 def loaded_driver() -> Driver | None:
-    """None unless some library of the process has loaded the driver, or has called its stand-in."""
+    """The driver, or None if no library has loaded it or, with the stand-in, has used it."""
     try:
         driver = Driver(ctypes.CDLL(NAME, os.RTLD_NOLOAD))
     except OSError:
         return None
     if not hasattr(driver.library, 'nbos_is_used'):
         return driver
-    # A library that opens the driver by its full path passes the stand-in by.
+    # Also ask the driver, because a library that opens it by its full path bypasses the stand-in.
     is_used = ctypes.c_int.in_dll(driver.library, 'nbos_is_used').value or driver.device_count()
     return driver if is_used else None

@@ -12,7 +12,7 @@ VISIBLE = 'CUDA_VISIBLE_DEVICES'
 LEASED = 'CUDA_LEASED_DEVICES'
 # The last value of VISIBLE that is in CUDA's numbers already.
 MAPPED = 'CUDA_MAPPED_DEVICES'
-# The path of the stand-in for the driver's library. See stand_in.py.
+# The variable that holds the path of the libcuda.so.1 stand-in. See stand_in.py.
 STAND_IN = 'NOTEBOOKOS_GPU_LIBRARY'
 
 

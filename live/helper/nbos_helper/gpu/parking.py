@@ -23,12 +23,12 @@ PYTHON = os.path.realpath(sys.executable)
 class Parking:
     # The driver's last refusal. It would refuse again until a cell has changed something.
     refusal = ''
-    # False if the host's trial has failed to restore such memory.
+    # False if the host's parking trial failed to restore exportable GPU memory.
     parks_exportable = True
 
 
 def identity() -> dict:
-    """What the agent needs to park this kernel without asking it."""
+    """The facts that the agent needs to park this kernel when the helper cannot answer."""
     return {'python': PYTHON, 'pid': os.getpid(), 'mark': f'{MARK}={os.environ.get(MARK)}'}
 
 

@@ -1,4 +1,4 @@
-"""Gives this kernel and its children the means to ask the host's agent for GPU memory."""
+"""Lets this kernel and its child processes ask the host's agent for GPU memory."""
 
 from __future__ import annotations
 
@@ -12,21 +12,24 @@ from pathlib import Path
 from . import stand_in
 from .stand_in import DRIVER_LINK, NAME, STAND_IN
 
-# The socket on which the stand-in asks.
+# The variable that holds the path of the agent's socket, to which the stand-in sends requests.
 ROOM = 'NOTEBOOKOS_GPU_ROOM'
 MAX_SEARCH_S = 10
 
 
 class Room:
-    # Where the agent puts the stand-in once its trial has passed, and the path of the link to it.
-    # None if this kernel gets no stand-in, or has loaded it.
+    # The path at which the agent writes the stand-in once its trial has passed, and the path of the
+    # symlink to create for it. None if this kernel gets no stand-in, or has already tried to load
+    # it.
     awaited: tuple[Path, Path] | None = None
 
 
 def offer_room(socket: str, folder: str) -> None:
-    """Call before the environment of the start is remembered, so that this counts as no change.
+    """Puts the paths of the agent's socket and of the stand-in into the environment.
 
-    The links go into `folder`, which an account or a container must be able to write.
+    Call before the initial environment is recorded, so that these variables are not saved as a
+    change. Symlinks are created in `folder`, so the kernel's account or container must be able to
+    write there.
     """
     # Children do not inherit the descriptor through which a kernel reaches its directories.
     socket, folder = (each.replace('/proc/self/', f'/proc/{os.getpid()}/')
@@ -38,7 +41,10 @@ def offer_room(socket: str, folder: str) -> None:
 
 
 def load_stand_in() -> None:
-    """Call again before code runs, for a kernel that has started before its host's trial ended."""
+    """Loads the stand-in if the agent has provided it by now.
+
+    Call again before code runs, because the kernel may have started before its host's trial ended.
+    """
     if Room.awaited is None or not Room.awaited[0].exists():
         return
     (library, link), Room.awaited = Room.awaited, None
@@ -52,7 +58,10 @@ def load_stand_in() -> None:
 
 
 def path_of_driver() -> str | None:
-    """Asks the dynamic linker, as ldd does. Once loaded here, the driver would keep its name."""
+    """Finds the real driver by asking the dynamic linker in a child process, as ldd does.
+
+    Loading the driver in this process would claim the name libcuda.so.1, which the stand-in needs.
+    """
     env = {**os.environ, 'LD_TRACE_LOADED_OBJECTS': '1', 'LD_PRELOAD': NAME}
     listing = subprocess.run([sys.executable, '-S', '-c', ''], env=env, timeout=MAX_SEARCH_S,
                              stdin=subprocess.DEVNULL, capture_output=True).stdout

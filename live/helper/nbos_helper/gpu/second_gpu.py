@@ -1,4 +1,4 @@
-"""Tells a notebook with one GPU what to do when a cell has wanted more than it had."""
+"""Advises the user when a cell with one GPU needed a second GPU, or more GPU memory."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ USE_ANY = ("Write 'cuda' instead of a GPU's number: NotebookOS chooses a GPU wit
 
 
 def models_among(values: Iterable[object]) -> list[Any]:
-    """PyTorch's models, also those of pipelines, if Accelerate may have placed them."""
+    """The PyTorch models among `values` and in their pipelines. Empty without Accelerate."""
     nn: Any = loaded('torch.nn')
     if nn is None or loaded('accelerate') is None:
         return []
@@ -33,12 +33,16 @@ def models_among(values: Iterable[object]) -> list[Any]:
 
 
 def fields_of(value: object) -> dict:
-    """Runs no code of the value."""
+    """The value's `__dict__`, read without running any of the value's own code."""
     return object.__getattribute__(value, '__dict__')
 
 
 def is_offloaded(model: Any, may_be_on_cpu: bool) -> bool:
-    """A model of which nothing has fitted on the GPU gets no device map."""
+    """Whether some of the model's layers are on the CPU or the disk.
+
+    A model that did not fit on the GPU at all has no device map, so its parameters are checked
+    instead, unless `may_be_on_cpu`.
+    """
     places = fields_of(model).get('hf_device_map')
     if isinstance(places, dict):
         return any(place in ('cpu', 'disk') for place in places.values())
@@ -55,7 +59,7 @@ class SecondGpu:
 
     @classmethod
     def notes(cls, leased: int, reply: dict, variables: dict) -> list[str]:
-        """The note for the cell that has just ended. A process names the second GPU once."""
+        """Notes for the cell that has just ended. A second GPU is mentioned once per process."""
         if leased != 1:
             return []
         has_offloaded, error = cls.has_offloaded(variables), str(reply.get('evalue', ''))

@@ -1,8 +1,8 @@
-"""Loads the stand-in for NVIDIA's driver library (../../stand-in/), and tells PyTorch's users of
-the memory that idle neighbours would give up.
+"""Loads the stand-in for NVIDIA's driver library (../../stand-in/), and makes PyTorch report the
+memory that idle neighbouring kernels would give up as free.
 
-Child Pythons of any version load a copy of this file at their start (see children.py). So it
-imports only modules that are loaded by then, and its annotations are never evaluated.
+Child Python processes of any version load a copy of this file at startup (see children.py). So the
+file imports only modules that are loaded by then, and its annotations are never evaluated.
 """
 
 import os
@@ -13,11 +13,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 NAME = 'libcuda.so.1'
-# The link to the stand-in. It exists once the host has proved that the stand-in works.
+# The variable that holds the path of the symlink to the stand-in. The symlink exists once the
+# host's trial of the stand-in has passed.
 STAND_IN = 'NOTEBOOKOS_GPU_LIBRARY'
-# The link beside it, through which the stand-in finds the real driver.
+# The name of the symlink in the same directory through which the stand-in finds the real driver.
 DRIVER_LINK = 'libcuda.so.driver'
-# A loop that logs the free memory asks the agent only this often.
+# The agent's answer is reused for this long, in case a loop logs the free memory.
 REUSE_S = 1
 # PyTorch's functions that return (free, total), each with the modules that export it.
 FREE_MEMORY = {
@@ -35,7 +36,7 @@ def is_loaded(name: str) -> bool:
 
 
 def has_own_driver(link: str) -> bool:
-    """Whether LD_LIBRARY_PATH selects another driver than the kernel's, as for cuda-compat."""
+    """Whether LD_LIBRARY_PATH selects a driver other than the kernel's, such as cuda-compat."""
     for folder in os.environ.get('LD_LIBRARY_PATH', '').split(':'):
         if folder and os.path.exists(os.path.join(folder, NAME)):
             return not os.path.samefile(os.path.join(folder, NAME), link)
@@ -43,7 +44,7 @@ def has_own_driver(link: str) -> bool:
 
 
 def load() -> None:
-    """Without the stand-in, a failed allocation gives its usual error."""
+    """Loads the stand-in if possible. Without it, a failed allocation raises its usual error."""
     try:
         path = os.environ[STAND_IN]
         if is_loaded(NAME) or has_own_driver(os.path.join(os.path.dirname(path), DRIVER_LINK)):
@@ -55,7 +56,7 @@ def load() -> None:
 
 
 def ask_for_neighbours() -> 'tuple[int, int]':
-    """The MB of other kernels on this GPU: those that would give way, and those that would not."""
+    """The MB that other kernels hold on this GPU: (would be given up, would be kept)."""
     import ctypes
 
     class Neighbours(ctypes.Structure):
@@ -74,13 +75,16 @@ class AvailableMemory:
 
     def forget(self) -> None:
         self.idle_mb = 0
-        # What the last answer has left out, because running cells held it.
+        # The memory that the last answer did not count as free, because other kernels need it.
         self.busy_mb = 0
         self.asked_at = float('-inf')
         self.asked_with = -1
 
     def find_spec(self, *_: object) -> None:
-        """Notices the functions during PyTorch's import, which imports further modules."""
+        """An import hook that wraps the FREE_MEMORY functions as soon as PyTorch defines them.
+
+        The hook finds no module. It is called often enough because PyTorch imports many modules.
+        """
         if 'torch' not in sys.modules:
             return
         for name, modules in list(self.unwrapped.items()):
@@ -97,7 +101,8 @@ class AvailableMemory:
             now = __import__('time').monotonic()
             if now - self.asked_at > REUSE_S or (self.idle_mb and free != self.asked_with):
                 self.idle_mb, self.busy_mb = ask_for_neighbours()
-                # The answer waits for neighbours that are leaving, whose memory is free by now.
+                # Measure again: the agent waits for neighbours that are giving up their memory, and
+                # that memory is free by now.
                 free, total = original(*arguments, **named)
                 self.asked_at, self.asked_with = now, free
             return min(total, free + (self.idle_mb << 20)), total

@@ -1,9 +1,10 @@
-"""The GPU memory that the traceback of a failed or interrupted cell keeps alive.
+"""Releases the GPU memory that the traceback of a failed or interrupted cell keeps alive.
 
-IPython keeps the last traceback for `%debug`, and with it the local variables of its functions:
-a batch, and all the activations of a training step. They count as a cache here. They are released
-for a neighbour, or before a cell of this notebook that may need their memory. Releasing them during
-the allocation that needs them is not safe, because the library's allocator is then locked.
+IPython keeps the last traceback for `%debug`, and with it the local variables of its functions,
+such as a batch and all the activations of a training step. This module treats these variables as a
+cache. It releases them for a neighbouring kernel, or before a cell of this notebook that may need
+their memory. Releasing them during the allocation that needs the memory is not safe, because the
+library's allocator is then locked.
 """
 
 from __future__ import annotations
@@ -23,15 +24,15 @@ from typing import Any
 from ..naming import loaded
 from .cards import CARDS, OTHER_LIBRARIES, torch_cuda
 
-# PyTorch keeps less than this for the workspaces of cuBLAS, which no variable holds either.
+# Smaller amounts are ignored. They may be PyTorch's cuBLAS workspaces, which no variable holds.
 MIN_BYTES = 64 << 20
-# A traceback stays through later cells if the free memory is this many times its size.
+# A traceback is kept during later cells if the free GPU memory is this many times its size.
 AMPLE = 8
 MAX_OBJECTS = 200_000
 MAX_NAMES = 8
 POST_MORTEM = re.compile(r'%(debug|tb)\s*($|\n)|^\s*debug\s*$|\.pm\(|post_mortem|'
                          r'last_(traceback|value|exc)', re.MULTILINE)
-# Calls that take no GPU memory worth mentioning.
+# Functions that only inspect values, and allocate no significant GPU memory.
 LOOKS = frozenset('print display len type repr str size dim numel item keys memory_allocated '
                   'memory_reserved memory_summary mem_get_info'.split())
 LACKED_MEMORY = re.compile('out.of.memory|OOM|RESOURCE_EXHAUSTED|failed to allocate', re.IGNORECASE)
@@ -41,19 +42,22 @@ FRAME_OF = {types.GeneratorType: 'gi_frame', types.CoroutineType: 'cr_frame',
 
 
 def frames_of(error: BaseException | None) -> list[types.FrameType]:
-    """The frames of functions in the tracebacks of an error and of those that led to it."""
+    """The function frames in the tracebacks of an error and of its chained errors."""
     errors, frames = [error] if error is not None else [], []
     for each in errors:
         frames += (frame for frame, _ in traceback.walk_tb(each.__traceback__))
         errors += (cause for cause in (each.__cause__, each.__context__)
                    if cause is not None and not any(cause is known for known in errors))
-    # The locals of a cell's own frame are the notebook's variables.
+    # Skip a cell's top-level frame, whose locals are the notebook's variables.
     return [frame for frame in frames if frame.f_code.co_flags & inspect.CO_OPTIMIZED
             and not str(frame.f_globals.get('__name__')).startswith('IPython.')]
 
 
 def tensors_in(variables: dict, tensor: type) -> Iterator[Any]:
-    """Follows the references of the garbage collector, and so runs no code of the values."""
+    """Yields the tensors that the variables refer to.
+
+    Follows the garbage collector's references, so that no code of the values runs.
+    """
     opaque = (types.ModuleType, type, types.FunctionType, types.FrameType, BaseException)
     seen: set[int] = set()
     found = [value for name, value in list(variables.items()) if name not in ('exit', 'quit')]
@@ -68,7 +72,10 @@ def tensors_in(variables: dict, tensor: type) -> Iterator[Any]:
 
 
 def bytes_beside(variables: dict) -> int:
-    """PyTorch's memory that no variable is known to hold. An error makes this too large."""
+    """The GPU memory that PyTorch has allocated and that no variable is known to hold.
+
+    A tensor that the search misses makes the result too large.
+    """
     torch: Any = loaded('torch')
     cuda = torch_cuda()
     if cuda is None:
@@ -86,7 +93,7 @@ def bytes_beside(variables: dict) -> int:
 
 
 def only_looks(code: str) -> bool:
-    """Whether a cell merely shows things, as one does to understand an error."""
+    """Whether a cell only inspects values, as a user does to understand an error."""
     try:
         nodes = list(ast.walk(ast.parse(code)))
     except (SyntaxError, ValueError, RecursionError):
@@ -97,17 +104,20 @@ def only_looks(code: str) -> bool:
 
 
 class LastTraceback:
-    """There is one, `LAST_TRACEBACK`. It does not refer to the error, which a cell may delete."""
+    """Tracks the GPU memory of the last traceback. The only instance is `LAST_TRACEBACK`.
+
+    Holds no reference to the error, so that a cell can free the error by deleting it.
+    """
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.error_id = 0
         # An estimate of PyTorch's memory in the traceback.
         self.held_bytes = 0
-        # Another library may have filled the traceback with arrays, whose size is not known.
+        # True if the traceback may hold another library's GPU arrays, whose size is unknown.
         self.may_hold_more = False
         self.is_in_use = False
-        # The note for a `%debug` that comes too late.
+        # The message that `%debug` shows after the traceback's variables were released.
         self.loss = ''
 
     @property
@@ -117,7 +127,7 @@ class LastTraceback:
     def cell_ended(self, variables: dict) -> None:
         error = getattr(sys, 'last_value', None)
         self.is_in_use = False
-        # A new error exists before the old one is freed, so their ids differ.
+        # Comparing ids is safe: a new error is created before the old error is freed.
         if id(error) == self.error_id:
             return
         with self.lock:
@@ -130,7 +140,7 @@ class LastTraceback:
                 isinstance(error, KeyboardInterrupt) or bool(LACKED_MEMORY.search(repr(error))))
 
     def cell_begins(self, code: str) -> bool:
-        """Whether the traceback should be released first."""
+        """Returns whether the traceback should be released before the cell runs."""
         self.is_in_use = bool(POST_MORTEM.search(code))
         if self.is_in_use or not self.holds_memory or not CARDS.lease or only_looks(code):
             return False
@@ -160,7 +170,7 @@ def clear(frames: list[types.FrameType]) -> list[str]:
         if id(frame) in suspended:
             continue
         own = list(frame.f_locals)
-        # A frame that still runs, in another thread, refuses.
+        # `clear` raises for a frame that is still running in another thread.
         with contextlib.suppress(RuntimeError):
             frame.clear()
             # Before Python 3.13, the variables also have a copy in this dictionary.

@@ -76,7 +76,7 @@ def fill(mb: int) -> tuple[int, int]:
 
 
 def fill_exportable(mb: int) -> tuple[int, int]:
-    """As `fill`, with mapped memory that could be exported to another process, as JAX makes it."""
+    """Like `fill`, but with mapped memory that can be exported to another process, as in JAX."""
     # CUmemAllocationProp: pinned memory, exportable as a file descriptor, on device 0.
     kind = (ctypes.c_int * 8)(1, 1, 1, 0)
     # CUmemAccessDesc: device 0 may read and write.
@@ -202,7 +202,7 @@ if __name__ == '__main__':
 
 
 def memory_of_gpu() -> tuple[int, int]:
-    """The free and the total bytes, by the driver. PyTorch would add the memory of idle kernels."""
+    """The driver's (free, total) bytes. PyTorch would count idle kernels' memory as free."""
     free, total = ctypes.c_size_t(), ctypes.c_size_t()
     open_context()
     call('cuMemGetInfo_v2', ctypes.byref(free), ctypes.byref(total))
@@ -217,7 +217,7 @@ def exceed_free_memory(mb: int) -> None:
 
 
 def fail_in_driver() -> None:
-    """Asks for more than the GPU has, through the function that the CUDA runtime would look up."""
+    """Allocates more than the GPU has, finding cuMemAlloc as the CUDA runtime does."""
     block, found = fill(1), ctypes.c_void_p()
     call('cuGetProcAddress', b'cuMemAlloc', ctypes.byref(found), 11030, ctypes.c_uint64(0))
     allocate = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_size_t)(found.value or 0)
@@ -239,7 +239,7 @@ def fail_in_torch() -> None:
 
 
 def in_child(source: str, function: str, has_stand_in: bool) -> None:
-    """Calls a function of this file in a new Python, so that a crash has a message."""
+    """Calls a function of this file in a child process, so that a crash can be reported."""
     env = dict(os.environ)
     stand_in = env.pop('NOTEBOOKOS_GPU_LIBRARY', '')
     load = f'ctypes.CDLL({stand_in!r})' if has_stand_in else ''

@@ -3,8 +3,8 @@
 import pickle
 from typing import Any
 
-# (module, name) → the module that has the name now. Importing NumPy 1 adds warning filters for
-# some of these classes, so nearly every kernel of that time has saved their names.
+# (module, name) → the module that has the name now. Importing NumPy 1 adds warning filters for some
+# of these classes, so nearly every state that was saved with NumPy 1 refers to them.
 MOVED = {
     ('numpy.polynomial.polyutils', 'RankWarning'): 'numpy.exceptions',
     **{('numpy', name): 'numpy.exceptions' for name in (

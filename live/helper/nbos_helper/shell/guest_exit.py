@@ -1,6 +1,6 @@
-"""`exit()` in a cell from `nbos exec` ends that cell, as it would end a script.
+"""Makes `exit()` in a cell from `nbos exec` end only that cell, as it would end a script.
 
-In ipykernel it ends the kernel, which deletes the variables and their undo history.
+In plain ipykernel, `exit()` ends the kernel, which deletes the variables and their undo history.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from ..kernel import HELPER, on_main_thread
 
 
 class CellExit(BaseException):
-    """Ends a cell with success. IPython would answer a SystemExit with advice to call `exit`."""
+    """Ends a cell successfully. For a SystemExit, IPython would print advice on how to exit."""
 
 
 def end_only_cell_at_exit() -> None:
@@ -22,7 +22,7 @@ def end_only_cell_at_exit() -> None:
     def end_cell() -> None:
         if not (HELPER.cell or {}).get('guest'):
             return ask_exit()
-        # IPython takes the argument of `exit` for its option `keep_kernel`.
+        # IPython treats the argument of `exit` as its option `keep_kernel`, and stores it here.
         status = getattr(shell, 'keepkernel_on_exit', None)
         if status or not on_main_thread():
             raise SystemExit(status)

@@ -126,7 +126,7 @@ def handle_setup(content):
 
 
 def handle_assign(content: dict) -> dict:
-    """The part of the setup that changes when a process that was started ahead gets its kernel."""
+    """Applies the settings that change when a process started in advance gets its kernel."""
     volunteer_for_oom_killer(is_first=bool(content.get('isTemporary') or content.get('isAhead')))
     HELPER.blobs = content['blobs']
     if content.get('notebook'):

@@ -151,7 +151,8 @@ def handle_needs(content: dict) -> dict:
     code = code_without_hints(content['code'])
     if not content.get('onDemand'):
         cards = max(cards_needed(REGISTRY, code), int(BACKLOG.may_need_cards(REGISTRY)))
-        # A cell that asks for no GPU never takes one where it would take none without asking.
+        # Apply the same test as for on-demand GPUs, so that a cell that asked for no GPU gets one
+        # only if its code needs it.
         return {'cards': cards if cards and reason_for_gpu(code) else 0}
     reason = reason_for_gpu(code)
     cards = max(1, cards_reached(REGISTRY, names_in(code))) if reason else 0

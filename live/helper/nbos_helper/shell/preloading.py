@@ -1,7 +1,8 @@
 """Imports a notebook's libraries before this process knows which state it will load.
 
-An import cannot be taken back, and may depend on the environment. So the process loads only a state
-that has all of these imports, and whose surroundings the notebook had with these imports done.
+An import cannot be undone, and may depend on the "surroundings": sys.path, the working directory
+and the environment. So the process loads only a state that includes all preloaded imports, and
+whose surroundings the notebook has really had with these libraries imported.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ SURROUNDINGS = ('ambient:path', 'ambient:cwd', 'ambient:environment', 'ambient:h
 
 class Preloaded:
     modules: set[str] = set()
-    # The surroundings that this process has, and then those that the notebook has had since.
+    # The surroundings that a loaded state may have: this process's own, and the notebook's latest.
     surroundings: list[dict[str, str]] = []
 
 
@@ -38,7 +39,7 @@ def imports_in(units: list[dict]) -> tuple[str, ...]:
 
 
 def suits(units: list[dict]) -> bool:
-    """Whether this process can load a state with these units as a new process would."""
+    """Whether loading a state with these units gives the same result as in a new process."""
     return not Preloaded.surroundings or (surroundings_in(units) in Preloaded.surroundings
                                           and Preloaded.modules.issubset(imports_in(units)))
 
@@ -55,7 +56,7 @@ def is_library(name: str) -> bool:
 
 
 def handle_preload(request: dict) -> dict:
-    """Imports up to the user's first own module, which may be edited before the state is loaded."""
+    """Preloads imports, stopping at the user's first own module, which may still be edited."""
     units = request['units']
     if not suits(units):
         return {'isDone': False}
@@ -70,6 +71,7 @@ def handle_preload(request: dict) -> dict:
     LOADED_PACKAGES.look()
     Preloaded.modules.update(names)
     own, later = surroundings_in(units), surroundings_in(request['later'])
-    # A state without one of the units would not reset what this process has been given.
+    # Accept the later surroundings only if they have every setting that was applied here. Loading a
+    # state does not reset a setting that the state lacks.
     Preloaded.surroundings = [own, later] if own.keys() <= later.keys() else [own]
     return {'isDone': not LOADED_PACKAGES.outdated}

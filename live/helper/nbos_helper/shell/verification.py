@@ -96,7 +96,7 @@ def describe_failure(unloaded: Any) -> dict:
 
 
 def unloadable_variables() -> list[dict]:
-    """The variables that did not load, and that no cell or lease would get loaded either."""
+    """The variables that failed to load, and that no later cell or GPU lease would load either."""
     failures = [describe_failure(each.unloaded) for each in REGISTRY.unloaded()
                 if not each.is_waiting]
     found = [(each['error'][:REASON_CHARS].strip().partition('\n')[0],
