@@ -31,7 +31,10 @@ function isPassing(objection: Objection): boolean {
   return objection === 'under-way' || objection === 'time-slice' || objection === 'slow-to-park';
 }
 
-/** Why the running cell `victim` may not be suspended for `claimant` now, by rank and time slice. */
+/**
+ * Why the running cell `victim` may not be suspended for `claimant` now, judged by rank and time
+ * slice alone.
+ */
 function objectionInTurn(
   state: State,
   victim: Execution,

@@ -95,7 +95,10 @@ export interface State extends Rules<State> {
   readonly sharesGpus: boolean;
   /** whether a job with more GPUs than a host has is spread over several */
   readonly spreads: boolean;
-  /** whether waiting cells may suspend running ones, and failed allocations may wait in the queue */
+  /**
+   * whether waiting cells may suspend running cells, and failed GPU allocations may wait in the
+   * queue
+   */
   readonly takesTurns: boolean;
 
   now: number;

@@ -79,7 +79,9 @@ export interface ReplicaParts {
   outputs: string;
   devices: KernelDevices;
   memory: MemoryBudget;
-  /** Without it, no process is started ahead of an undo or a fork. */
+  /**
+   * Starts processes in advance for an undo or a fork. If undefined, none are started in advance.
+   */
   preloader?: Preloader;
   saver: Saver | undefined;
   /**
@@ -95,9 +97,9 @@ export interface ReplicaParts {
   ): KernelRuntime;
 }
 
-/** How a runtime differs from one that starts a kernel's own new process. */
+/** Options for a runtime that is not an ordinary, newly started process of a kernel. */
 export interface RuntimeRole extends Pick<RuntimeOptions, 'isTemporary' | 'isAhead'> {
-  /** A runtime that was started ahead, and is continued. */
+  /** A runtime that was started in advance, and whose process the new runtime takes over. */
   readonly inherited?: KernelRuntime | undefined;
 }
 

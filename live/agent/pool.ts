@@ -99,8 +99,8 @@ export class Processes {
   }
 
   /**
-   * Creates a runtime without starting it. Continues `inherited`, which was started ahead for this
-   * kernel, or else uses the prewarmed process `pooled` if that fits.
+   * Creates a runtime without starting it. The runtime takes over the process of `inherited`, which
+   * was started in advance for this kernel, or else the prewarmed process `pooled` if that fits.
    */
   make(
     options: Omit<RuntimeOptions, 'directory' | 'orphanMs'>,

@@ -32,8 +32,8 @@ export function noteChecked(file: Stats, hash: string): void {
 }
 
 /**
- * Whether the cache has this hash for the unmodified file. Does not read the file. `folder` holds
- * the blobs of the kernel that asks.
+ * Whether the cache has this hash for the unmodified file. Does not read the file. `folder` is the
+ * blob directory of the calling kernel; see `trustForFork`.
  */
 export async function wasChecked(path: string, hash: string, folder: string): Promise<boolean> {
   try {
@@ -45,8 +45,9 @@ export async function wasChecked(path: string, hash: string, folder: string): Pr
 }
 
 /**
- * Lets the fork whose blobs are in `folder` trust earlier hashes of the files that are unmodified.
- * Hashing again would only guard against a disk's decay, so call this while the originals live.
+ * Lets the fork whose blobs are in `folder` reuse the cached hashes of unmodified files, however
+ * old the hashes are. Hashing again would only detect disk corruption, so call this only while the
+ * original variables still exist.
  */
 export async function trustForFork(
   folder: string,
@@ -59,7 +60,7 @@ export async function trustForFork(
   }
 }
 
-/** Hashes the blobs in `folder` on several threads, unless that was done a moment ago. */
+/** Hashes the blobs in `folder` on several threads, except blobs that were hashed recently. */
 export async function checkAll(folder: string, blobs: readonly { hash: string }[]): Promise<void> {
   await pMap(blobs, ({ hash }) => checkedSize(join(folder, hash), hash), { concurrency: AT_ONCE });
 }

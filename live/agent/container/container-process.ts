@@ -74,7 +74,8 @@ export class ContainerProcess implements StartedProcess {
     this.#oom = this.#isVisible ? new OomWatch(parts.pid) : undefined;
     this.#gone = this.#watch();
     this.#output = new ContainerOutput(parts);
-    // Docker has ended any pause, and the container must not be paused again.
+    // Docker unpauses a container to stop it. Setting `#killedBy` keeps the agent from pausing the
+    // container again.
     this.stopRequested = parts.lifeline?.stopRequested.then(() => {
       this.#killedBy ||= 'Docker stopped its container';
     });
@@ -294,7 +295,7 @@ export class ContainerProcess implements StartedProcess {
 
   /** Kills the container's first process without the engine. Its other processes die with it. */
   async #killDirectly(): Promise<void> {
-    // This also works for an agent that cannot see the container's processes.
+    // Closing the lifeline kills the kernel even if the agent cannot see the container's processes.
     this.#parts.lifeline?.close();
     if (!(await this.#lives())) return;
     try {

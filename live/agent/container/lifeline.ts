@@ -3,9 +3,9 @@ import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 
 /**
- * The signal with which Docker stops a Python kernel's container: a real-time signal, which no
- * common library uses. It ends a process that holds no lifeline, so Docker never waits for a
- * container that no agent will end. Keep it in sync with shell/lifetime.py of the helper.
+ * The signal with which Docker stops a Python kernel's container: a real-time signal that no common
+ * library uses. The signal kills a process that has no lifeline, so Docker never waits for a
+ * container that no agent will end. Keep the number in sync with shell/lifetime.py of the helper.
  */
 export const STOP_SIGNAL = '37';
 
@@ -15,7 +15,9 @@ export const STOP_SIGNAL = '37';
  */
 export interface Lifeline {
   readonly path: string;
-  /** Resolves when the kernel reports STOP_SIGNAL. The kernel then waits for the agent to end it. */
+  /**
+   * Resolves when the kernel reports STOP_SIGNAL. The kernel then waits for the agent to end it.
+   */
   readonly stopRequested: Promise<void>;
   /** Call only when the container is to end. */
   close(): void;

@@ -115,7 +115,9 @@ export interface KernelDevices {
   restored(devices: readonly number[]): void;
   /** Reports a failed CUDA checkpoint, after which this host may stop parking. */
   checkpointFailed(what: 'parked' | 'restored'): void;
-  /** False if the host's trial has failed to restore mapped memory that could be exported. */
+  /**
+   * False if the host's parking trial failed to restore GPU memory that was mapped as exportable.
+   */
   parksExportable(): boolean;
   /** Whether a trial is about to decide if this host parks processes. */
   isTryingParking(): boolean;

@@ -7,12 +7,12 @@ import type { Logger } from '../raft/options.ts';
 import type { GpuMeter } from './ledger/gpu-meter.ts';
 import type { HostGpus } from './ledger/host-gpus.ts';
 
-/** What a host tries before it relies on it: parking, and the stand-in for the driver's library. */
+/** The features that a host tests before using them: parking, and the stand-in for libcuda.so.1. */
 export type Subject = 'stand-in' | 'parking';
 
 /**
- * What a trial has shown on one model of GPU. `untried`: the trial did not get as far as an answer.
- * `failed` is tried again after a while, and `impossible` is not.
+ * The result of a trial on one GPU model. `untried` means that the trial reached no conclusion. A
+ * `failed` trial is repeated after a while, and an `impossible` trial is not.
  */
 export type Verdict =
   | { readonly is: 'passed'; readonly whyNoExportable?: string }
@@ -62,7 +62,7 @@ const MIN_SPARE_MB = 1_024;
 /** The pause after a trial without an answer. It doubles each time. */
 const RETRY_MS = 10_000;
 const MAX_RETRY_MS = 24 * 3_600_000;
-/** The longest that a host's first cells wait for the test of our libcuda.so.1 wrapper. */
+/** The longest time that a host's first cells wait for the trial of the libcuda.so.1 stand-in. */
 const MAX_STAND_IN_WAIT_MS = 60_000;
 const WAITING: Verdict = { is: 'untried', reason: '' };
 
@@ -74,12 +74,15 @@ interface Running {
 }
 
 /**
- * Decides whether this host parks processes, and whether its kernels load the stand-in. It does
- * either only after a trial on each model of GPU, so that a faulty driver costs no user's work.
+ * Decides whether this host parks processes, and whether its kernels load the libcuda.so.1
+ * stand-in. Each feature is enabled only after a trial on every GPU model of the host, so that a
+ * faulty driver cannot destroy a user's work.
  */
 export class ParkingProof {
   readonly #parts: ProofParts;
-  /** By subject, in the order of the trials, and by model. */
+  /**
+   * The state of the trials by subject, and then by GPU model. Subjects are tried in this order.
+   */
   readonly #models: Record<Subject, Map<string, Model>> = {
     'stand-in': new Map(),
     parking: new Map(),
@@ -131,7 +134,7 @@ export class ParkingProof {
     return verdict === WAITING ? { state: 'waiting' } : { state: 'off', reason: verdict.reason };
   }
 
-  /** Why processes with mapped memory that could be exported are not parked, if they are not. */
+  /** Why this host does not park processes with exportable GPU memory; undefined if it does. */
   get whyNoExportable(): string | undefined {
     for (const { verdict } of this.#models.parking.values())
       if (verdict.is === 'passed' && verdict.whyNoExportable) return verdict.whyNoExportable;
@@ -144,7 +147,7 @@ export class ParkingProof {
     return verdict === WAITING ? STAND_IN_AWAITED : verdict?.reason;
   }
 
-  /** The first verdict that has not passed. */
+  /** The verdict of the first GPU model that has not passed the trial, if any. */
   #firstOpen(subject: Subject): Exclude<Verdict, { is: 'passed' }> | undefined {
     for (const { verdict } of this.#models[subject].values())
       if (verdict.is !== 'passed') return verdict;
@@ -156,8 +159,8 @@ export class ParkingProof {
   }
 
   /**
-   * Resolves when the stand-in has been tried, or cannot be now. A process that starts CUDA without
-   * the stand-in never gets it, so a host's first cells wait for the verdict.
+   * Resolves when the trial of the stand-in has ended, or cannot run now. A process that starts
+   * CUDA without the stand-in cannot load it later, so a host's first cells wait for the verdict.
    */
   async tryStandIn(ids: readonly number[]): Promise<void> {
     if (ids.length === 0 || this.#firstOpen('stand-in')?.is !== 'untried') return;
@@ -247,7 +250,8 @@ export class ParkingProof {
     const isDue = (subject: Subject) =>
       performance.now() >= (modelOf(subject)?.retryAt ?? Infinity);
     if (isDue('stand-in')) return 'stand-in';
-    // Parking is tried as users' kernels will run, so the stand-in's first verdict comes before.
+    // The parking trial must use the same libraries as users' kernels, so it waits for the first
+    // verdict on the stand-in.
     return modelOf('stand-in')?.verdict !== WAITING && isDue('parking') ? 'parking' : undefined;
   }
 

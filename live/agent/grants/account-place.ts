@@ -29,8 +29,9 @@ const OF_ROOT = /^(XDG_|TMPDIR$|IPYTHONDIR$|JUPYTER_DATA_DIR$|MPLCONFIGDIR$|DISP
  */
 const [SOCKETS, STATE] = ['/proc/self/fd/3', '/proc/self/fd/4'];
 /**
- * Closes all other descriptors before an account gets them. LevelDB opens the Raft log without
- * O_CLOEXEC, and neither Node nor dash can close a child's descriptors above 9.
+ * A Bash script that closes all file descriptors above 4, so that the kernel's account does not
+ * inherit them. LevelDB opens the Raft log without O_CLOEXEC, and neither Node nor dash can close a
+ * child's descriptors above 9.
  */
 const CLOSE_OTHERS = [
   `for each in /proc/self/fd/*; do each=\${each##*/}; ((each > 4)) && exec {each}>&-; done`,
@@ -165,7 +166,7 @@ function commandOf({ uid, gid, groups }: Account, { argv, env, cwd, reached }: P
 }
 
 /**
- * Returns the path of the `setpriv` program, and checks that Bash is there too.
+ * Returns the path of the `setpriv` program, and checks that Bash is installed too.
  * @throws NbosError kernel-failed
  */
 export function findSetpriv(): string {

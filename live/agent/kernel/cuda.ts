@@ -162,7 +162,10 @@ export interface CudaDependencies {
   runningCell(): { hasGpus: boolean } | undefined;
   /** Whether the process computes or waits for a core, which explains a late answer. */
   isRunnable(): boolean;
-  /** Whether a GPU allocation waits for memory. It may hold the GIL, so Python cannot answer. */
+  /**
+   * Whether a GPU allocation is waiting for memory. The allocation may hold the GIL, in which case
+   * the Python helper cannot answer.
+   */
   isWaitingForRoom(): boolean;
 }
 
@@ -400,9 +403,10 @@ export class HelperCuda implements KernelCuda {
   }
 
   /**
-   * The helper's answer about parking, or the checkpointer's if a cell's allocation waits with the
-   * GIL. The allocation must keep the GIL: it holds the lock of PyTorch's allocator, on which
-   * another thread could then block with the GIL.
+   * Waits for the helper's answer about parking. If a cell's allocation is waiting for memory, the
+   * helper may be blocked on the GIL, so the checkpointer program answers instead. The allocation
+   * cannot release the GIL: it holds the lock of PyTorch's allocator, and another thread could take
+   * the GIL and then deadlock on that lock.
    */
   async #unlessWaiting<Asked>(asked: Promise<Asked>): Promise<Asked | Answer> {
     asked.catch(() => undefined);
@@ -416,7 +420,8 @@ export class HelperCuda implements KernelCuda {
         { action: 'inspect', ...order },
         CHECK_MS,
       );
-      // An inspection that has failed has changed nothing, so the process is not damaged.
+      // Report a failed inspection as a refusal: inspecting changes nothing, so the process is
+      // undamaged.
       const state = told['state'] === 'done' ? 'done' : 'refused';
       return { ...told, state, python, known: [], usedMb: heldMb };
     }

@@ -103,7 +103,7 @@ export interface StartedProcess {
   readonly address: ProcessAddress;
   /** The socket by which the process ends with its agent, if nothing outside it sees to that. */
   readonly lifeline?: string | undefined;
-  /** Resolves when Docker has begun to stop the process's container, and waits for `kill`. */
+  /** Resolves when Docker has begun to stop the container. The process then waits for `kill`. */
   readonly stopRequested?: Promise<void> | undefined;
   /** Signals only the kernel's process, not its children. */
   signal(name: NodeJS.Signals): void;

@@ -72,7 +72,7 @@ const LATE_OUTPUT = /^(stream|display_data|update_display_data|error|clear_outpu
 const NOTHING: Delta = { units: [], dropped: [], unreplicated: [], pinned: [], stateBytes: 0 };
 
 const UPKEEP_MS = 5_000;
-/** An undo or a fork that takes the process waits for its imports, so they must not hang. */
+/** Timeout for preloading imports. An undo or a fork that takes over the process waits for them. */
 const MAX_PRELOAD_MS = 120_000;
 /** Most times that recording is repeated after disk space was freed for it. */
 const MAX_RETRIES = 5;
@@ -107,7 +107,6 @@ export class ProcessRuntime implements KernelRuntime {
   #taken: BareKernel | undefined;
   #exchange: StateExchange | undefined;
   #gpuRoom: Promise<RoomChannel | undefined> | undefined;
-  /** The value of `#gpuRoom`, once it is open. */
   #openRoom: RoomChannel | undefined;
   #state: KernelRuntime['state'] = 'starting';
   #running: Running | undefined;
@@ -249,7 +248,10 @@ export class ProcessRuntime implements KernelRuntime {
     this.prioritize();
   }
 
-  /** Connects a process that was started ahead to its kernel, or ends it and resolves false. */
+  /**
+   * Assigns a process that was started in advance to its kernel. If the process is no longer
+   * suitable, ends it and resolves false.
+   */
   async #keepsHandedOver(kernel: BareKernel, grant: Grant): Promise<boolean> {
     const { blobs, isAhead } = this.#options;
     const assign = async (): Promise<boolean> => {

@@ -82,14 +82,17 @@ export interface KernelRuntime {
   resume(): void;
   /** Removes the process's hard links to blobs that the host has deleted, to free their space. */
   releaseBlobs?(): Promise<void>;
-  /** Imports libraries ahead. False if that failed, or if the process already has other imports. */
+  /**
+   * Imports libraries in advance. Resolves false if that failed, or if the process has already
+   * imported other libraries.
+   */
   preload?(request: ImportRequest): Promise<boolean>;
   /**
-   * Gives a process that was started ahead to a kernel, which then calls `start`. That replaces the
-   * process if it has died, or if packages, rights or secrets have changed since.
+   * Gives a process that was started in advance to a kernel, which must then call `start`. `start`
+   * replaces the process if it has died, or if packages, rights or secrets have changed.
    */
   handOver?(options: RuntimeOptions): void;
-  /** What the process has loaded as a successor, before `handOver`. */
+  /** The variables that the process loaded for an undo, before `handOver`; see `Successor`. */
   readonly loaded?: { readonly units: readonly Unit[]; readonly result: ApplyResult } | undefined;
   /** Gives the process normal CPU priority from now on. */
   prioritize(): void;
@@ -125,14 +128,15 @@ export interface KernelEvents {
   /** Any kernel message except the helper's traffic, and the reply and idle status of `run`. */
   message(channel: 'shell' | 'control' | 'stdin' | 'iopub', message: JupyterMessage): void;
   /**
-   * Docker waits to stop the process's container. Resolves true once the process may be killed, or
-   * false if the receiver will end it. Without this handler, the process is killed at once.
+   * Called when Docker wants to stop the process's container. Resolves true once the process may be
+   * killed, or false if the handler's owner will end the process itself. Without this handler, the
+   * process is killed at once.
    */
   stopRequested?(): Promise<boolean>;
   /** Receives changes during a cell: a save by the user, or newly imported modules. */
   saved(delta: Delta): void;
   died(exit: string, isOutOfMemory?: boolean): void;
-  /** Answers the process's requests for GPU memory. Without it, the process never asks. */
+  /** Answers the process's requests for GPU memory. If undefined, the process never asks. */
   gpuRoom?: GpuRoom;
 }
 
@@ -277,15 +281,19 @@ export interface ApplyResult {
    * loaded: only a fresh process can match the other replicas.
    */
   outdated?: readonly string[];
-  /** Only for a successor: the variables among `failed` that a cell would not get either. */
+  /**
+   * Only with `isSuccessor`: the variables in `failed` that would not load for a later cell either.
+   */
   unloadable?: readonly { names: readonly string[]; message: string }[];
 }
 
-/** What a process imports before it knows the state that it will load. */
+/** The libraries that a process imports in advance, before it knows which state it will load. */
 export interface ImportRequest {
   /** The list of imports, and the settings on which they depend, with inline content. */
   readonly units: readonly Unit[];
-  /** Those settings in the kernel's current state. */
+  /**
+   * The same settings as they are in the kernel's current state, which may be newer than `units`.
+   */
   readonly later: readonly Unit[];
 }
 

@@ -172,8 +172,9 @@ export class Backlog {
 
   /**
    * Call when a cell's END entry is applied. Updates the timings, and starts saving the GPU state
-   * that the cell has copied to host memory, or the cells whose save is overdue. A guest's next
-   * cell will wait for the save, so that save starts at once too.
+   * that the cell has copied to host memory, or the cells whose save is overdue. After a cell from
+   * a guest such as `nbos exec`, saving starts at once too, because the guest's next cell waits for
+   * it.
    */
   afterCell({ runMs, captureMs }: CellTimings, isGuest = false): void {
     const { process, log, kernel, now } = this.#deps;

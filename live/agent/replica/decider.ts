@@ -144,7 +144,10 @@ export class Decider {
     await this.#propose(start, entry, ...reset);
   }
 
-  /** Adds what a guest needs in order to know which of its earlier cells are still in effect. */
+  /**
+   * Adds the restart count and any undo target to a reply for a guest such as `nbos exec`. The
+   * guest needs them to know which of its earlier cells are still in effect.
+   */
   #forGuest(reply: EndEntry['reply'], undoneTo?: number): EndEntry['reply'] {
     const { running, resets } = this.#deps.table.log;
     if (running === undefined || !isFromGuest(running.submit)) return reply;

@@ -5,7 +5,10 @@ import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts'
 import { SUPERVISOR, SUPERVISOR_LIMITS } from '../supervisor/options.ts';
 import type { SupervisorDependencies } from '../supervisor/runner.ts';
 
-/** From this value of `gpuSyncMb`, only the time that saving takes puts GPU state off. */
+/**
+ * A `gpuSyncMb` of this value or more means no size limit: saving GPU state is then deferred only
+ * because of the time that it takes.
+ */
 export const NO_GPU_SYNC_LIMIT_MB = 1_000_000;
 
 const KERNEL = {

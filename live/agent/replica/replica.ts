@@ -78,7 +78,10 @@ const LOG_FAILURES = ['disk-full', 'file-unwritable', 'log-corrupt', 'format-ver
 const HURRY_AFTER_MS = 1_000;
 /** How long a stopping agent waits for an interrupted cell's code to end. */
 const MAX_INTERRUPT_MS = 10_000;
-/** A stopping Docker signals an agent's container within this time of the kernels' containers. */
+/**
+ * When Docker shuts down, it signals the agent's container and the kernels' containers within this
+ * time of each other.
+ */
 const STOP_SIGNAL_SPREAD_MS = 1_000;
 
 /**
@@ -107,10 +110,10 @@ export class KernelReplica implements Replica, GroupMachine {
   readonly #faults: Cell['fault'][] = [];
   readonly #prompt = new OpenPrompt();
   #dead = false;
-  /** true once this replica's cell was interrupted because the agent or Docker stops */
+  /** true once this replica's cell was interrupted because the agent or Docker is stopping */
   #isStopping = false;
   #isAgentStopping = false;
-  /** The save before the process ends. The agent and Docker may both ask for it. */
+  /** The final save before the process ends. Shared, because the agent and Docker may both ask. */
   #lastSave: Promise<void> | undefined;
   /**
    * Time since which a submitted cell has waited for a replica to start it, if a cell is waiting.
@@ -122,7 +125,7 @@ export class KernelReplica implements Replica, GroupMachine {
   #lastRunIn = 0;
   /** the cell that last started here; a cell starts again after it has asked for GPUs */
   #lastStarted = -1;
-  /** the cell that was last told that it may not be undoable */
+  /** the last cell that got a warning about undo, so that no cell is warned twice */
   #lastWarned = -1;
   /** the name that `%keep` gave the current state, until that state is verified */
   #keptName: string | undefined;
@@ -310,7 +313,9 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#say(warning);
   }
 
-  /** Finishes the verification that `%keep` has left to a pause. Returns a warning, or ''. */
+  /**
+   * Verifies the state that `%keep` has named, if that is still pending. Returns a warning, or ''.
+   */
   async #verifyKept(): Promise<string> {
     const name = this.#keptName;
     if (name === undefined) return '';
@@ -319,7 +324,9 @@ export class KernelReplica implements Replica, GroupMachine {
     return keptWarning(this.#log, name, this.#verifier.problem);
   }
 
-  /** The handlers with which a process asks for GPU memory, on a host where it may. */
+  /**
+   * The handlers for a process's requests for GPU memory. Empty if this host allows no requests.
+   */
   #gpuRoom(make: GpuRoom['make']): Pick<KernelEvents, 'gpuRoom'> {
     const { limits, devices } = this.#options;
     if (limits.askForRoom === 0 || devices.open === undefined) return {};
@@ -327,7 +334,9 @@ export class KernelReplica implements Replica, GroupMachine {
     return { gpuRoom: { isProven, make, neighbours: () => devices.neighbours() } };
   }
 
-  /** Creates a runtime that clients do not hear until it is handed over. */
+  /**
+   * Creates a runtime to start in advance. Its messages reach no client until it is handed over.
+   */
   #makeAhead(niced: boolean, inherited?: KernelRuntime): KernelRuntime {
     const { makeRuntime } = this.#options;
     const ignore = (): void => undefined;
@@ -340,7 +349,7 @@ export class KernelReplica implements Replica, GroupMachine {
     return makeRuntime(this.#log.meta!, niced, false, events, { isAhead: true, inherited });
   }
 
-  /** The process that was started ahead of the undo or the fork for which one is needed now. */
+  /** Takes the process that was started in advance for the current undo or new fork, if any. */
   #takeAhead(isFirst: boolean): KernelRuntime | undefined {
     if (this.#isUndoing) return this.#successor.take() ?? this.#takePreloaded();
     const isNewFork = isFirst && (this.latestMeta ?? this.#meta).sessionType === UNFINISHED_FORK;
@@ -913,7 +922,11 @@ export class KernelReplica implements Replica, GroupMachine {
     return this.#lastSave;
   }
 
-  /** Resolves false if the agent stops too: it then ends the process, and a job is lost with it. */
+  /**
+   * Saves the variables because Docker is stopping the kernel's container. Resolves false if the
+   * agent is stopping too: the agent then ends the process itself, so that a job counts as lost
+   * with its host.
+   */
   async #saveForContainerStop(): Promise<boolean> {
     const { now } = this.#options;
     const until = now() + STOP_SIGNAL_SPREAD_MS;

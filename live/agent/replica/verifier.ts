@@ -243,8 +243,9 @@ export class Verifier {
   }
 
   /**
-   * Before an undo replaces the process: compares the unverified variables that the undo leaves as
-   * they are with their copies in the successor. False if one differs, or has changed meanwhile.
+   * Call before an undo replaces the process. Compares the unverified variables that the undo does
+   * not change with their copies in the successor process. Resolves false if a variable differs, or
+   * has changed in the meantime.
    */
   async verifyStaying(
     stays: (id: string) => boolean,
@@ -271,7 +272,10 @@ export class Verifier {
     return !this.#isPinnedBy('unverified');
   }
 
-  /** Call when an undo replaces the process after `verifyStaying`. The other originals are undone. */
+  /**
+   * Call when an undo replaces the process after `verifyStaying`. The variables that are still
+   * unverified need no verification, because the undo discards them.
+   */
   undone(): void {
     this.#latest = undefined;
   }

@@ -10,7 +10,7 @@ import type { KernelCuda, ShownDevices } from '../kernel/cuda.ts';
 import type { KernelEvents, KernelRuntime } from '../kernel/runtime.ts';
 import { runTrialCell, throwawayMeta } from './throwaway-kernel.ts';
 
-/** A driver that takes longer to fill, park or restore a few megabytes counts as hanging. */
+/** The driver is considered hung if it takes longer to fill, park or restore a few megabytes. */
 export const MAX_STEP_MS = 60_000;
 const MAX_FREEING_MS = 5_000;
 const POLL_MS = 50;
@@ -25,7 +25,7 @@ export interface AttemptParts {
 /** The throwaway kernel of one trial, on one GPU. Its steps reject when the trial is aborted. */
 export class Attempt {
   readonly shown: ShownDevices;
-  /** The allocations that have asked for room. All are refused. */
+  /** The number of allocations that have asked for room. The trial refuses all of them. */
   requests = 0;
   readonly #parts: AttemptParts;
   readonly #gpu: number;
@@ -66,7 +66,7 @@ export class Attempt {
   async start(): Promise<KernelCuda> {
     const { access } = this.#parts;
     this.#signal.throwIfAborted();
-    // The start has its own limits, and may have to wait for the gateway or for an image.
+    // Do not use `step`: the start has its own timeouts, and may wait for the gateway or an image.
     await Promise.race([this.#runtime.start(), this.#aborted]);
     const cuda = this.#runtime.cards;
     if (cuda === undefined) throw failure('its kernel has no helper');
@@ -80,7 +80,7 @@ export class Attempt {
     return within(Promise.race([work, this.#aborted]), limitMs, hung);
   }
 
-  /** Returns the error of a statement that calls the helper's gpu/trial.py, or ''. */
+  /** Runs a statement that calls the helper's gpu/trial.py. Returns its error, or '' on success. */
   cell(statement: string, limitMs?: number): Promise<string> {
     return this.step(runTrialCell(this.#runtime, this.shown.devices, statement), limitMs);
   }

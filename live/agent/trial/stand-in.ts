@@ -1,24 +1,28 @@
 import { type Attempt, failure } from './attempt.ts';
 
-/** A first import of PyTorch from a slow disk can take minutes. */
+/** Timeout of the trial's child process. Importing PyTorch from a slow disk can take minutes. */
 const MAX_CHILD_MS = 180_000;
 
 /**
- * Checks that a failed allocation reaches the agent through the stand-in for the driver's library,
- * and that CUDA works with it. Returns why the stand-in must not be used, or ''.
- * @throws NbosError if the trial has shown nothing
+ * Checks that a failed allocation reaches the agent through the libcuda.so.1 stand-in, and that
+ * CUDA works with the stand-in. Returns why the stand-in must not be used, or ''.
+ * @throws NbosError if the trial was inconclusive
  */
 export async function tryStandIn(attempt: Attempt): Promise<string> {
   await attempt.start();
   const inDriver = await compare(attempt, 'fail_in_driver');
   if (inDriver.is === 'unusable') throw failure(inDriver.error);
   if (inDriver.is === 'broken') return inDriver.error;
-  // PyTorch may be absent, built for the CPU, or too new for the driver.
+  // Accept `unusable` here: PyTorch may be absent, built for the CPU, or too new for the driver.
   const inTorch = await compare(attempt, 'fail_in_torch');
   return inTorch.is === 'broken' ? `with PyTorch, ${inTorch.error}` : '';
 }
 
-/** `unusable`: the function fails without the stand-in too. */
+/**
+ * Runs the function `name` of gpu/trial.py with the stand-in. After a failure, the result is
+ * `unusable` if the function also fails without the stand-in, and `broken` if it fails only with
+ * it.
+ */
 async function compare(
   attempt: Attempt,
   name: string,
@@ -35,7 +39,7 @@ async function compare(
   if ((await runWithStandIn()) === '') return { is: 'working' };
   const without = await run(false);
   if (without !== '') return { is: 'unusable', error: without };
-  // Another program may have filled the GPU during the first run.
+  // Try once more, because another program may have filled the GPU during the first run.
   const error = await runWithStandIn();
   return error === '' ? { is: 'working' } : { is: 'broken', error };
 }

@@ -27,7 +27,7 @@ export interface TrialParts extends AttemptParts {
 
 const PASSED: Verdict = { is: 'passed' };
 
-/** Tries parking and the driver's stand-in with a throwaway kernel, as for a user's kernel. */
+/** Tests parking and the libcuda.so.1 stand-in in a throwaway kernel that starts like a user's. */
 export class HostTrials implements ParkingTrials {
   readonly models: readonly string[];
   readonly #parts: TrialParts;
@@ -121,7 +121,7 @@ export class HostTrials implements ParkingTrials {
     );
     if (parking.is !== 'passed') return parking;
 
-    // A part that has hung the host is not tried again.
+    // Do not repeat the trial of exportable memory if it has hung this host before.
     const earlier = await this.#stored('exportable', model);
     if (earlier?.is === 'impossible') return withExportable(earlier);
     const exportable = await this.#risk('exportable', model, signal, async () => {
@@ -131,7 +131,10 @@ export class HostTrials implements ParkingTrials {
     return exportable.is === 'untried' ? exportable : withExportable(exportable);
   }
 
-  /** Runs a part that may hang the host, which then comes back with the verdict `trying`. */
+  /**
+   * Runs a part of a trial that may hang the host. Stores the state `trying` first, so that the
+   * agent recognises the hang after a restart.
+   */
   async #risk(
     kind: TrialKind,
     model: string,
@@ -175,14 +178,15 @@ export class HostTrials implements ParkingTrials {
   }
 }
 
-/** `check` is the statement that compares the memory afterwards. */
+/** Parks and restores the trial's kernel, then runs the statement `check` to verify its memory. */
 async function parkAndRestore(
   attempt: Attempt,
   cuda: KernelCuda,
   heldMb: number,
   check: string,
 ): Promise<Verdict> {
-  // The calls' own limit is the longer one, so that a hang is told from a failure.
+  // Give park and restore a longer timeout than `step`, so that a hang is reported as a timeout and
+  // not as an ordinary failure.
   const parked = await attempt.step(cuda.park(2 * MAX_STEP_MS));
   if (parked.state !== 'done' || parked.isEmpty)
     throw failure(parked.reason || 'the process was not found');

@@ -6,7 +6,10 @@ import { writeWhole } from '../../files/write-whole.ts';
 export const VERDICTS_FORMAT = 1;
 const FILE = 'parking-trials.json';
 
-/** The list in the file for each trial. `exportable` is the second half of the trial of parking. */
+/**
+ * The name of the file's list for each kind of trial. `exportable` is the second half of the
+ * parking trial.
+ */
 const LISTS = { parking: 'verdicts', exportable: 'exportable', 'stand-in': 'standIn' } as const;
 export type TrialKind = keyof typeof LISTS;
 
@@ -15,7 +18,7 @@ export interface TrialSetting {
   readonly driver: string;
   readonly model: string;
   readonly kernels: 'processes' | 'containers';
-  /** the hash of the stand-in for the driver's library, in its own trial */
+  /** the hash of the libcuda.so.1 stand-in; set only for the stand-in's trial */
   readonly library?: string;
 }
 

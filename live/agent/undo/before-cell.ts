@@ -5,8 +5,8 @@ import type { CommandDependencies } from './commands.ts';
 import { gapsOf, listText, sizeText } from './target.ts';
 
 /**
- * Saves the earlier cells that still wait for a pause, so that the next cell can be undone. Returns
- * a warning if that cell may not be undoable all the same, and otherwise ''. Never rejects.
+ * Saves the changes of earlier cells that are still unsaved, so that the next cell can be undone.
+ * Returns a warning if the next cell may still not be undoable, and otherwise ''. Never rejects.
  */
 export async function prepareUndo(
   { table, saving }: Pick<CommandDependencies, 'table' | 'saving'>,
@@ -25,7 +25,10 @@ export async function prepareUndo(
   return `NotebookOS: the variables take ${sizeText(stateBytes)}, and the undo history holds ${sizeText(limits.bytes)} (undoMb). A cell that changes more than that cannot be undone. "%keep NAME" keeps a state of any size.\n`;
 }
 
-/** A warning if the verification after `%keep` has found a fault or met a `problem`, else ''. */
+/**
+ * Returns a warning if the verification after `%keep` found a faulty variable, or could not finish
+ * because of `problem`. Otherwise returns ''.
+ */
 export function keptWarning(log: KernelLog, name: string, problem: string): string {
   if (problem !== '') return `NotebookOS: "${name}" is kept, but ${problem}.\n`;
   if (!pinsOf(log).some(({ kind }) => kind === 'unverified')) return '';

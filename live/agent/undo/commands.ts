@@ -37,8 +37,9 @@ export interface CommandDependencies {
 }
 
 /**
- * `loaded`: the successor has the variables, and those that the undo leaves match their originals.
- * `unproven`: that could not be shown, and the present state must be verified as a whole.
+ * `loaded`: the successor process has the variables, and the variables that the undo does not
+ * change match their originals. `unproven`: this check was not possible or did not pass, so the
+ * current state must be verified as a whole. `unloadable`: some variables failed to load.
  */
 export type SuccessorResult =
   | { readonly is: 'loaded' | 'unproven' }
@@ -134,7 +135,8 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
   const { log } = table;
   const target = targetOf(log, words);
   const planned = planNow();
-  // The successor knows the restored variables by the version numbers of the first plan.
+  // Keep the first plan's units if the log is unchanged, because the successor process loaded the
+  // restored variables under that plan's version numbers.
   const { units } = (log.revision === revision ? first : planned).delta;
   const delta = { ...planned.delta, units };
   const plan = { ...planned, delta, losses: [...unsaved, ...planned.losses] };

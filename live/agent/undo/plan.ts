@@ -78,7 +78,8 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   const hasStarted = pinsOf(log).some(
     ({ kind, reason }) => kind === 'activity' && !target.condition.pinned.includes(reason),
   );
-  // A value that the undo does not change is in the target too, even if its fault was found later.
+  // A variable that the undo does not change also belongs to the target state, even if it was found
+  // to be unsavable only later.
   const unchanged = namesOf(current.filter((unit) => isSame(unit, target.units.get(unit.id))));
   const later = (hasStarted ? [] : unsaved)
     .map(({ name }) => name)

@@ -7,7 +7,9 @@ import type { PreloadWish } from './preloader.ts';
 
 type Table = ReadonlyMap<string, Unit>;
 
-/** Ids of the saved state on which imports depend. The helper's `preloading.py` applies it. */
+/**
+ * The ids of the saved settings on which imports depend. The helper's `preloading.py` applies them.
+ */
 const SURROUNDINGS = [
   'start-path',
   'path',
@@ -18,15 +20,19 @@ const SURROUNDINGS = [
   'gpu-imports',
   'import-folders',
 ].map((name) => `ambient:${name}`);
-/** Smaller imports, such as NumPy alone, take a moment and are not worth a process. */
+/** Smaller imports, such as NumPy alone, are too fast to be worth a preloaded process. */
 const MIN_IMPORTS_MB = 50;
-/** Native libraries take more memory than their number of modules suggests. */
+/**
+ * Added to the size estimate, because native libraries take more memory than their number of
+ * modules suggests.
+ */
 const BESIDE_IMPORTS_MB = 256;
 
 /**
- * The imports to preload for a kernel, or undefined if they are too few. A process with too many
- * imports is of no use, while one with too few only has to import the rest. So unless `isForFork`,
- * this chooses the fewest among the current state and the likely targets of an undo.
+ * The imports to preload for a kernel, or undefined if they are too small to be worth it. A process
+ * with too many imports cannot be used, while a process with too few only has to import the rest.
+ * So this function chooses the smallest set of imports among the current state and the likely
+ * targets of an undo. With `isForFork`, it uses the current state.
  */
 export function wishOf(
   { units, history }: KernelLog,
@@ -44,7 +50,8 @@ export function wishOf(
     .sort((a, b) => mbOf(a) - mbOf(b));
   const wanted = [...SURROUNDINGS, IMPORTS].flatMap((id) => chosen.get(id) ?? []);
   const later = SURROUNDINGS.flatMap((id) => units.get(id) ?? []);
-  // The process may have been started for a fork or its original, and cannot read these files.
+  // Send the content inline: the preloaded process may have been started for another kernel of the
+  // fork family, and then cannot read this kernel's blob files.
   const inline = async (unit: Unit): Promise<Unit> => {
     const { skeleton } = unit;
     const text = skeleton.inline ?? (await readFile(join(blobs, skeleton.hash), 'base64'));

@@ -7,28 +7,31 @@ import { userOf } from '../kernel/user-place.ts';
 import type { MemoryBudget } from '../memory/budget.ts';
 import type { Logger } from '../raft/options.ts';
 
-/** The imports that a kernel would like to find done in its next process, or in a fork's. */
+/** A kernel's request for a process with its libraries already imported, for an undo or a fork. */
 export interface PreloadWish {
   readonly meta: KernelMeta;
-  /** Equal for two wishes with the same imports and surroundings. */
+  /** Equal for two requests with the same imports and the same settings that affect imports. */
   readonly signature: string;
-  /** The expected size of the process. */
+  /** The expected memory use of the process. */
   readonly mb: number;
   request(): Promise<ImportRequest>;
   make(): KernelRuntime;
 }
 
-/** A kernel with its forks. They share one preloaded process, which serves the latest wish. */
+/** A kernel and its forks. They share one preloaded process, which serves the latest request. */
 interface Family {
-  /** By kernel, the latest last. */
+  /** The requests by kernel id, with the latest request last. */
   readonly wishes: Map<string, PreloadWish>;
   wishedAt: number;
   runtime: KernelRuntime | undefined;
-  /** The signature of the last wish that was served, or that has failed. */
+  /** The signature of the last request that was served, or that has failed. */
   served: string;
   /** No process starts before this time. */
   waitsUntil: number;
-  /** Whether the next wish marks the end of the undo or the fork that has taken the process. */
+  /**
+   * True from when an undo or a fork takes the process until the next request, which shows that the
+   * undo or fork has ended.
+   */
   wasTaken?: boolean;
 }
 
@@ -39,7 +42,10 @@ export interface PreloaderDependencies {
 }
 
 const POLL_MS = 500;
-/** A replacement leaves the CPU to the first cell in its predecessor. */
+/**
+ * The delay before a process that was taken is replaced, so that the new imports do not compete for
+ * CPU with the first cell after the undo or fork.
+ */
 const REPLACE_AFTER_MS = 2_000;
 const RETRY_MS = 60_000;
 const MAX_IDLE_MS = 3_600_000;
@@ -52,7 +58,7 @@ const MAX_PER_USER = 2;
 export class Preloader {
   readonly #deps: PreloaderDependencies;
   readonly #families = new Map<string, Family>();
-  /** One process imports at a time. */
+  /** Lets only one process import at a time. */
   readonly #queue = pLimit(1);
   readonly #timer = new Periodic(POLL_MS, () => this.poll()).unref();
   #ended: Promise<unknown> = Promise.resolve();
@@ -79,7 +85,7 @@ export class Preloader {
     this.#families.set(key, family);
   }
 
-  /** Ends the kernel's preloaded process, unless a fork or the original wants it too. */
+  /** Ends the kernel's preloaded process, unless another kernel of its family still wants it. */
   forget(kernel: string): void {
     this.#withdraw(kernel, undefined);
   }
@@ -90,7 +96,7 @@ export class Preloader {
         this.#remove(key);
   }
 
-  /** Gives away the process that suits this kernel, even if it is still importing. */
+  /** Hands the family's preloaded process to the caller, even if the process is still importing. */
   take(meta: KernelMeta): KernelRuntime | undefined {
     const family = this.#families.get(familyOf(meta));
     const runtime = family?.runtime;
@@ -111,7 +117,8 @@ export class Preloader {
       counts.set(userId, (counts.get(userId) ?? 0) + 1);
       if (counts.get(userId)! > MAX_PER_USER || now() - family.wishedAt > MAX_IDLE_MS)
         this.#remove(key);
-      // The process leaves room for as much again, so that it ends before any user is short.
+      // Require the process's size again as headroom, so that the process is ended before any user
+      // runs short of memory.
       else if (family.runtime?.state === 'dead' || !memory.fits(userId, roomMb(family, wish))) {
         this.#end(family);
         family.waitsUntil = now() + RETRY_MS;
@@ -141,7 +148,8 @@ export class Preloader {
     } finally {
       if (!isDone && family.runtime === runtime) {
         this.#end(family);
-        // A process with other imports needs a successor. A new one would only fail again.
+        // An existing process may have failed because of its earlier imports, so it is replaced. If
+        // a new process has failed, do not retry: the next process would fail too.
         if (isNew) family.served = wish.signature;
       }
     }
@@ -174,7 +182,10 @@ function roomMb({ runtime }: Family, { mb }: PreloadWish): number {
   return runtime === undefined ? 2 * mb : mb;
 }
 
-/** A fork has its original's key for signing variables, and starts its process in the same way. */
+/**
+ * The key that a kernel shares with its forks: they have the same key for signing variables, and
+ * start their processes in the same way.
+ */
 function familyOf(meta: KernelMeta): string {
   const { stateKey, spec, argv, env, cwd, hashSeed } = meta;
   return JSON.stringify([stateKey, spec, argv, env, cwd, hashSeed, userOf(meta)]);

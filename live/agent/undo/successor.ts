@@ -19,7 +19,9 @@ export interface SuccessorDependencies {
   readonly memory: MemoryBudget;
   readonly limits: { readonly verifyMs: number };
   readonly log: Logger;
-  /** Creates a runtime that no client sees. With `mayBePreloaded`, its imports may be done. */
+  /**
+   * Creates a runtime that no client sees. With `mayBePreloaded`, it may use a preloaded process.
+   */
   make(mayBePreloaded: boolean): KernelRuntime;
   /** Fetches the units' files and checks their hashes. */
   ensure(units: readonly Unit[]): Promise<void>;
@@ -33,8 +35,9 @@ export interface SuccessorDependencies {
 const UNPROVEN: SuccessorResult = { is: 'unproven' };
 
 /**
- * The process that loads the target of an undo while the present process still lives. It replaces
- * that process once the undo is committed, so no third process has to verify the variables.
+ * The process that loads the target state of an undo while the kernel's current process is still
+ * alive. The successor replaces the current process once the undo is committed, so no third process
+ * is needed to verify the variables.
  */
 export class Successor {
   readonly #deps: SuccessorDependencies;
@@ -99,7 +102,7 @@ export class Successor {
     return this.#runtime?.loaded !== undefined;
   }
 
-  /** Gives the loaded process away. */
+  /** Hands the loaded process to the caller, which becomes responsible for stopping it. */
   take(): KernelRuntime | undefined {
     const runtime = this.#runtime;
     this.#runtime = undefined;
@@ -118,7 +121,7 @@ export class Successor {
     this.#grant = undefined;
   }
 
-  /** Resolves once no process of this class is left. */
+  /** Ends the successor, and resolves once all processes that it has discarded have exited. */
   async close(): Promise<void> {
     this.discard();
     await this.#ended;

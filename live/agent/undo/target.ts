@@ -36,7 +36,10 @@ function pastTarget({ history }: KernelLog, state: PastState): Target {
   return { when, count, isBeforeRestart: last < 0, units: history.tableOf(state), condition };
 }
 
-/** The execution count of the last cell since the kernel's restart whose changes a state has. */
+/**
+ * The execution count of the last cell whose changes the target state includes. 0 if the state is
+ * from before the kernel's last restart.
+ */
 export function lastCellIn({ count, condition, isBeforeRestart }: Target): number {
   if (isBeforeRestart) return 0;
   return (firstLagging(condition) ?? count + 1) - 1;
@@ -69,7 +72,7 @@ export function targetBefore(log: KernelLog, cellId: string): Target {
 
 /**
  * If the target state lacks the changes of unsaved cells, returns a sentence that names the nearest
- * earlier complete state, unless that is the empty one. Otherwise returns ''.
+ * earlier complete state. Returns '' otherwise, or if only the initial empty state is complete.
  */
 export function wholeStateBefore({ history }: KernelLog, target: Target): string {
   if (lagOf(target.condition) === '') return '';

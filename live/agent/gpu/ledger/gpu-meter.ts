@@ -58,14 +58,14 @@ export class GpuMeter {
     this.#memoryMb = memoryMb;
   }
 
-  /** Notes that the driver has not answered, and what it has said instead. */
+  /** Records a failed query of the driver, with its error message. */
   recordFailure(error: string): void {
     this.isCurrent = false;
     this.#failures++;
     this.#error = error;
   }
 
-  /** Takes a reading of all GPUs. */
+  /** Records a successful reading of all GPUs. */
   record(readings: readonly GpuReading[]): void {
     this.isCurrent = readings.length > 0;
     this.#failures = 0;
@@ -166,7 +166,10 @@ export class GpuMeter {
     this.#usage.delete(kernel);
   }
 
-  /** The driver's error once it has stopped answering, as after an update. One failure may be chance. */
+  /**
+   * The driver's error if it has stopped answering, for example after a driver update. A single
+   * failure is ignored, because it may be transient.
+   */
   get driverError(): string | undefined {
     return this.#failures > 1 ? this.#error : undefined;
   }

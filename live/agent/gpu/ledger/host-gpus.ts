@@ -21,7 +21,7 @@ import type {
 } from './records.ts';
 import { Requests } from './requests.ts';
 
-/** Room stays with a cell for this long after it last asked for its lease. */
+/** GPU memory stays reserved for a cell for this long after the cell last asked for its lease. */
 const KEPT_ROOM_MS = 5_000;
 
 const WHOLE: Asked = { shared: false, vramMb: 0 };
@@ -51,7 +51,7 @@ export class HostGpus {
   readonly #suspended = new Map<string, Lease>();
   /** By kernel id: the memory that its cell waits for in an allocation, with what it holds. */
   readonly #awaited = new Map<string, number>();
-  /** By kernel id, oldest first: the room that is being made for a cell which has no lease yet. */
+  /** By kernel id, oldest first: the GPU memory reserved for a cell that has no lease yet. */
   readonly #kept = new Map<string, { gpu: number; needMb: number; until: number }>();
   readonly #processes = new Map<string, ProcessRecord>();
   /** by kernel: all devices ever leased to its process, and those of the latest lease */
@@ -181,20 +181,25 @@ export class HostGpus {
   }
 
   /**
-   * Books a claim for a cell that cannot have its lease yet. Otherwise cells that come later would
-   * take the memory that neighbours free for it, and it would have to ask further ones.
+   * Reserves GPU memory for a cell that cannot have its lease yet. Otherwise later cells would take
+   * the memory that neighbours free for this cell, and even more neighbours would have to give way.
    */
   keepRoom(kernel: string, gpu: number, { needMb }: MemoryClaim): void {
     this.#kept.set(kernel, { gpu, needMb, until: performance.now() + KEPT_ROOM_MS });
   }
 
-  /** The kernel's cell no longer waits for others to make room. */
+  /**
+   * Cancels the kernel's requests for room and its reservation, because its cell no longer waits.
+   */
   withdraw(kernel: string): void {
     this.requests.withdraw(kernel);
     this.#kept.delete(kernel);
   }
 
-  /** The host with the room that is kept for cells which asked before this kernel's. */
+  /**
+   * Returns a copy of the host that books the memory reserved for cells ahead of this kernel's
+   * cell.
+   */
   #withKeptRoom(host: GpuHost<KernelOnGpus>, kernel: string): GpuHost<KernelOnGpus> {
     let { processes } = host;
     for (const [other, { gpu, needMb, until }] of this.#kept) {

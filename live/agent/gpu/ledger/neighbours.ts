@@ -7,20 +7,21 @@ import type { HostGpus } from './host-gpus.ts';
 
 const NONE: Neighbours = { idleMb: 0, busyMb: 0 };
 const POLL_MS = 100;
-/** The longest wait for a neighbour that is already giving way. */
+/** The longest wait for a neighbouring kernel that is already giving up its GPU memory. */
 const MAX_SETTLING_MS = 10_000;
 
 /**
- * What other kernels hold on this kernel's shared GPU, and how much of it `makeRoom` would free
- * without a wait in the queue. The kernel adds that to the free memory that its driver shows.
+ * How much memory other kernels hold on this kernel's shared GPU, and how much of that memory
+ * `makeRoom` could free without queueing. The kernel adds the latter to the free memory that the
+ * driver reports.
  */
 export async function neighboursOf(
   gpus: HostGpus,
   meter: GpuMeter,
   kernel: string,
 ): Promise<Neighbours> {
-  // Wait for kernels that are giving up their GPU memory. The driver already reports part of it as
-  // free, so it would be counted twice.
+  // Wait for kernels that are giving up their GPU memory. The driver already reports part of that
+  // memory as free, so it would be counted twice.
   const isLeaving = (other: string): boolean =>
     other !== kernel && gpus.requests.wayOut(other) !== undefined;
   const giveUpAt = performance.now() + MAX_SETTLING_MS;
@@ -32,7 +33,8 @@ export async function neighboursOf(
 
   const host = gpus.certainView(kernel, gpu);
   const others = host.processes.filter((each) => each.kernel !== kernel && occupies(each, gpu));
-  // Work between cells has passed no queue, so no process is ended for it.
+  // Without a lease the kernel is between cells and has not been through the queue, so no other
+  // process may be ended to make room.
   const needMb = gpus.leasedTo(kernel).length > 0 ? host.gpus[gpu]!.memoryMb : 0;
   const { steps } = gpus.plan(kernel, [gpu], { needMb, spareMb: Infinity }, host);
   let heldMb = 0;
@@ -50,7 +52,7 @@ export async function neighboursOf(
   return { idleMb, busyMb: heldMb - idleMb };
 }
 
-/** The one GPU on which the kernel can ask for room, if any. */
+/** The shared GPU on which the kernel can ask for room. Undefined unless there is exactly one. */
 export function sharedGpuOf(gpus: HostGpus, meter: GpuMeter, kernel: string): number | undefined {
   const lease = gpus.leases.find((each) => each.kernel === kernel);
   const [gpu = -1, another] = lease?.devices ?? gpus.occupiedBy(kernel);

@@ -49,7 +49,10 @@ const INHERITED = new Set([
   'JULIA_DEPOT_PATH',
 ]);
 const INHERITED_PREFIXES = ['LC_', 'CONDA_', 'SSL_', 'XDG_', 'REQUESTS_CA_', 'CURL_CA_'];
-/** The time zone, and settings of machine learning libraries. They mean the same in a container. */
+/**
+ * Variables that mean the same inside a container: the time zone, and settings of machine learning
+ * libraries.
+ */
 const SETTINGS = new Set([
   'TZ',
   'HF_ENDPOINT',

@@ -11,15 +11,18 @@ import type { GpuRoom, RoomRequest } from './request.ts';
 
 const SOCKET = 'gpu-room';
 const MAX_CONNECTIONS = 16;
-/** The pauses for a kernel that asks very often. Only a granted request has disturbed a neighbour. */
+/**
+ * Minimum gaps between the requests of a kernel that asks very often. Granted requests get the
+ * longer gap, because only they disturb other kernels.
+ */
 const GRANT_GAP_MS = 1_000;
 const ANSWER_GAP_MS = 20;
 /** A process that has connected sends its request at once. */
 const MAX_SILENCE_MS = 10_000;
 
 /**
- * The socket on which one kernel's processes ask for GPU memory (see helper/stand-in/agent.c). It
- * lies in a directory that no other user can enter, so a request need not say whose it is.
+ * The socket on which one kernel's processes ask for GPU memory (see helper/stand-in/agent.c). The
+ * socket is in a directory that no other user can enter, so requests need no authentication.
  */
 export class RoomChannel {
   /** The socket's path as the kernel sees it. The library has the same path with `.so`. */
@@ -33,7 +36,7 @@ export class RoomChannel {
   readonly #queries = pLimit(1);
   readonly #grants = new Pace(GRANT_GAP_MS);
   readonly #answers = new Pace(ANSWER_GAP_MS);
-  /** The stand-in, until the kernel has been given it. */
+  /** The compiled libcuda.so.1 stand-in, until `offerLibrary` has written it out for the kernel. */
   #library: Uint8Array | undefined;
 
   private constructor(path: string, folder: FileHandle, room: GpuRoom, log: Log) {
@@ -43,7 +46,9 @@ export class RoomChannel {
     this.#log = log;
   }
 
-  /** Whether an allocation of one of the kernel's processes waits for its answer. */
+  /**
+   * Whether one of the kernel's processes is waiting for an answer to its request for GPU memory.
+   */
   get isWaiting(): boolean {
     return this.#allocations.activeCount > 0;
   }
@@ -74,12 +79,15 @@ export class RoomChannel {
     }
   }
 
-  /** The directory's own path may be too long for a socket's address. */
+  /** The socket's path through a file descriptor. Its real path may be too long for an address. */
   get #socket(): string {
     return `/proc/self/fd/${this.#folder.fd}/${SOCKET}`;
   }
 
-  /** Puts the stand-in where the helper looks before each lease, if the host has proved it by now. */
+  /**
+   * Writes the stand-in library next to the socket, once the host's trial of the library has
+   * passed. The helper looks for the file before each lease.
+   */
   offerLibrary(): void {
     const library = this.#library;
     if (library === undefined || !this.#room.isProven()) return;

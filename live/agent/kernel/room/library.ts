@@ -13,7 +13,10 @@ export type RoomLibrary = { bytes: Uint8Array } | { failure: string };
 
 let built: Promise<RoomLibrary> | undefined;
 
-/** The stand-in for the driver: an image's own, or else compiled once with `cc`. Never rejects. */
+/**
+ * Returns the libcuda.so.1 stand-in: the image's prebuilt copy, or else a copy that is compiled
+ * once with `cc`. Never rejects.
+ */
 export function roomLibrary(): Promise<RoomLibrary> {
   built ??= build().catch(({ code, stderr, message }) => ({
     failure:

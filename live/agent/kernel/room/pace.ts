@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 export const BURST = 60;
 const MINUTE_MS = 60_000;
 
-/** Slows a kernel down that sends many requests of one kind. It never refuses one. */
+/** Rate-limits one kind of request from a kernel. Requests are delayed, never refused. */
 export class Pace {
   readonly #gapMs: number;
   #times: number[] = [];

@@ -7,15 +7,15 @@ export interface RoomRequest {
   readonly signal: AbortSignal;
 }
 
-/** The memory that other kernels have on a kernel's GPU. */
+/** The memory that other kernels hold on a kernel's GPU. */
 export interface Neighbours {
-  /** what idle ones would give up for an allocation */
+  /** the memory that idle kernels would give up for an allocation */
   readonly idleMb: number;
-  /** the rest */
+  /** the memory that the other kernels would keep */
   readonly busyMb: number;
 }
 
-/** What the stand-in for the driver's library can ask of its host. */
+/** The services that the agent offers to the libcuda.so.1 stand-in in a kernel's processes. */
 export interface GpuRoom {
   /** Whether kernels may load the stand-in. This turns true when the host's trial has passed. */
   isProven(): boolean;

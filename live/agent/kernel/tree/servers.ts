@@ -13,7 +13,10 @@ const MAX_FILES = 4096;
 const MARK = /(?:^|\0)NOTEBOOKOS_PROCESS=(\w+)/;
 /** A process with one of these libraries could start to use a GPU at any moment. */
 const GPU_LIBRARY = /\/(libtorch|jaxlib\/|libcudart)|nbos-cuda-used/;
-/** Every Python of a kernel loads the driver with its stand-in, which leaves a mark when it is used. */
+/**
+ * The stand-in loads the driver into every Python process of a kernel, so a mapped driver shows GPU
+ * use only if the stand-in is absent. The stand-in maps `nbos-cuda-used` when CUDA is used.
+ */
 const DRIVER = '/libcuda.so';
 const STAND_IN = '/gpu-room.so';
 const GPU_DEVICE = /^\/dev\/(nvidia|dri\/|kfd)/;
