@@ -28,7 +28,7 @@ x-host: &host
   pid: host
   environment: &host-environment
     XDG_RUNTIME_DIR: /run/nbos-compose
-    # The agent passes it on to kernels.
+    # The agent passes the time zone on to kernels.
     TZ:
   volumes:
     - &socket /var/run/docker.sock:/var/run/docker.sock
@@ -75,8 +75,8 @@ services:
     restart: unless-stopped
     entrypoint: [/usr/local/sbin/start-gateway]
     cap_drop: [ALL]
-    # With these, the entry point becomes user 1000, and init passes signals on to that user.
-    # The gateway keeps only NET_BIND_SERVICE, and only for a port below 1024.
+    # The entry point needs SETUID and SETGID to become user 1000, and init needs KILL to forward
+    # signals to that user. The gateway keeps only NET_BIND_SERVICE, and only for a port below 1024.
     cap_add: [SETUID, SETGID, KILL, NET_BIND_SERVICE]
     init: true
     # The site file decides where it listens. A published port would bypass the machine's firewall,
@@ -132,6 +132,6 @@ services:
       <<: *host-environment
       # With --gpu, it starts kernels in a temporary directory, which Docker must find too.
       TMPDIR: /run/nbos-compose
-    # So that --report FILE writes beside this file, and outlasts the container.
+    # Makes --report FILE write next to compose.yaml, where the report outlives the container.
     working_dir: /checkout
     volumes: [*socket, *command, *site, *secrets, *store, *state, *notebooks, *sockets, ".:/checkout"]

@@ -1,5 +1,6 @@
-// How sites of earlier releases differ from a new one. A site keeps the defaults of the release
-// that created it until its operator adopts newer ones, so a published release's rows never change.
+// How the defaults of sites from earlier releases differ from a new site's defaults. A site keeps
+// the defaults of the release that created it until its operator adopts newer defaults, so the rows
+// of a published release must never change.
 
 import { type GivenLimits, LIVE_OPTIONS } from './options.ts';
 
@@ -19,22 +20,23 @@ interface Behaviour {
 }
 
 export interface SiteDefaults extends Behaviour {
-  /** the values that the release had for the options whose default has changed since */
+  /** the release's defaults for the options whose default has changed since */
   readonly overrides: GivenLimits;
   /**
-   * the defaults that had changed by that release. A site stores them, and sends them to its hosts,
-   * because an older version that reads them has other built-in ones.
+   * the release's defaults for the options whose default changed in that release or earlier. A site
+   * stores these values and sends them to its hosts, because an older version of NotebookOS has
+   * different built-in defaults.
    */
   readonly limits: GivenLimits;
 }
 
-/** A value, and what the release's change does, in an operator's words. */
+/** A value, and a description for operators of what the release's change does. */
 type Row<Value> = readonly [value: Value, effect: string];
 
 interface Changes {
   /** the new behaviour */
   readonly behaviour?: { readonly [Name in keyof Behaviour]?: Row<Behaviour[Name]> };
-  /** the earlier default of each option; today's stands with the option */
+  /** each changed option's previous default; the current default is in the option's definition */
   readonly replaced?: Readonly<Record<string, Row<number>>>;
 }
 
@@ -117,7 +119,8 @@ export function siteDefaults(release: DefaultsRelease): SiteDefaults {
   const all = Object.values<Changes>(CHANGES);
   const count = DEFAULTS_RELEASES.indexOf(release) + 1;
   const adopted = all.slice(0, count);
-  // If several later releases have changed an option, the first of them names this release's value.
+  // If several later releases have changed an option, the earliest of them records this release's
+  // value. Reverse the list so that the earliest release wins.
   const later = all.slice(count).reverse();
   const overrides = valuesOf(later.map(({ replaced }) => replaced));
   const changed = adopted.flatMap(({ replaced = {} }) => Object.keys(replaced));

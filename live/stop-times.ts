@@ -1,8 +1,8 @@
-/** How long a stopping agent saves variables, after any handover. */
+/** The longest time that a stopping agent spends saving variables, after any handover. */
 export const MAX_LAST_SAVE_MS = 150_000;
 
 /**
- * How long an agent may need to stop, after any handover: it saves variables, and ends its kernels.
- * Docker, systemd and Kubernetes must wait so long before they kill the agent or its kernels.
+ * The longest time that an agent needs after any handover to save variables and end its kernels.
+ * Docker, systemd and Kubernetes must wait this long before they kill the agent or its kernels.
  */
 export const MAX_STOP_MS = MAX_LAST_SAVE_MS + 30_000;

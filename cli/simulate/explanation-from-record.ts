@@ -65,9 +65,9 @@ function hopsOfSteps(cell: PastCell): Hop[] {
 
 /**
  * Reports how many GPUs running cells held at time `at`, with one entry per host. Returns a single
- * entry for the whole cluster if the run did not record the cells' hosts. The record has only
- * what cells asked for, so the count is left out where they shared GPUs, or where suspended cells
- * make it exceed the GPUs that exist.
+ * entry for the whole cluster if the run did not record the cells' hosts. The record contains only
+ * the cells' requests, so the count is omitted if cells shared GPUs, or if suspended cells make the
+ * count exceed the number of GPUs.
  */
 function heldAt({ config, hosts, cells }: History, at: number): Hop[] {
   if (config.gpuSharing === 'managed' || config.gpuSharing === 'plain') return [];

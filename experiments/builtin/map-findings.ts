@@ -65,8 +65,9 @@ function pointsOf(results: readonly Result[], part: string): Point[] {
 }
 
 /**
- * Whether `column` is more than LOSS times the rival's, by the 95 % interval of the differences on
- * equal days. Student's interval is used because a bootstrap of few days is far too narrow.
+ * Whether `column` is more than LOSS times the rival's value, judged by the 95 % confidence
+ * interval of the differences between days with the same seed. Student's interval is used because a
+ * bootstrap interval from few days is far too narrow.
  */
 function exceeds(own: Result, rival: Result, column: string): boolean {
   const excess = own.rows.map(({ seed, summary }) => {

@@ -219,8 +219,9 @@ function peopleFigure(people: readonly Outcome[]): Figure {
 }
 
 /**
- * The seed of the day on which the gap between NotebookOS and plain sharing is close to its mean.
- * The size of the losses counts half as much, because readers compare the two pictures.
+ * The seed of the day on which the gap between NotebookOS and plain sharing is closest to its mean.
+ * The distance of NotebookOS's own loss from its mean counts half as much, because readers mainly
+ * compare the two pictures.
  */
 function typicalSeed([ours, plain]: readonly Outcome[]): number {
   const aboveMean = ({ days }: Outcome): ((seed: number) => number) => {

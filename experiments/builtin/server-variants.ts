@@ -17,7 +17,9 @@ export interface Variant {
   readonly kind: 'given' | 'bound' | 'people' | 'range';
   readonly label: string;
   readonly server: DemoServer;
-  /** further options; in the range, only NotebookOS reads them, so plain sharing is not rerun */
+  /**
+   * further options; in `range` variants they affect only NotebookOS, so plain sharing is not rerun
+   */
   readonly config?: PartialConfig;
   readonly policies: readonly string[];
 }
@@ -51,7 +53,7 @@ export function variantsOf(server: DemoServer): Variant[] {
       kind: 'bound',
       label: 'unlimited GPU memory',
       server: { ...server, gpuGb: UNLIMITED_GB },
-      // An oversized batch fills a GPU of any size.
+      // Disable oversized batches, which would fill a GPU of any size.
       config: { oversizedShare: 0 },
       policies: [PLAIN],
     },

@@ -113,7 +113,8 @@ function gpuTimes(samples: StepSamples): PartialConfig {
   const parked = median(samples.park) ?? (both && Math.max(0, both - (restored ?? both / 2)));
   const parkMs = both === undefined ? parked : Math.min(parked!, both);
   // A cell may wait for two steps in a row: another process is moved off the GPU (`parkMs`), then
-  // the cell's own process is moved back. The rest of such a wait measures a restore too.
+  // the cell's own process is moved back. Such a wait minus `parkMs` is a further sample of the
+  // restore time.
   const afterParking = samples.parkAndRestore.map((ms) => Math.max(0, ms - parkMs!));
   const times = {
     parkMs,

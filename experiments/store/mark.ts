@@ -62,7 +62,7 @@ export function checkMark(out: string, mark: Mark, resume: boolean): string[] {
     hasShape: ({ runs }) => Array.isArray(runs),
   });
   if (!resume) return [];
-  // The keys of runs include the build, so those of another build cannot be compared.
+  // A run's key includes the build, so the keys that another build stored cannot be compared.
   if (stored['name'] === mark.name && stored['code'] !== codeVersion())
     return [
       `Another version of NotebookOS began this experiment. Results of two versions are never mixed, so its runs are performed again. The earlier results stay in ${join(out, 'runs')}.`,

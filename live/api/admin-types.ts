@@ -60,7 +60,7 @@ export interface HostStatus {
   parking?: ParkingStatus;
   /** why failed GPU allocations cannot ask for room on this host; omitted if they can */
   whyNoRoom?: string;
-  /** what the GPUs' driver says instead of answering; no notebook gives way meanwhile */
+  /** the GPU driver's error while the agent cannot query it; no notebook gives way meanwhile */
   driverError?: string;
   gpusCommitted: number;
   /** with `gpuMemory`: whether a further cell could use each GPU, if its memory fits */

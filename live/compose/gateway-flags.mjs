@@ -7,5 +7,5 @@ try {
   if (gateway.tlsCert === undefined && !listeningOf(gateway, '/data/nbos').hasTls)
     console.log('--tls-cert=none');
 } catch {
-  // The gateway reads the same files, and explains what is wrong with them.
+  // Ignore the error: the gateway reads the same files, and reports what is wrong with them.
 }

@@ -6,9 +6,9 @@ services:
       resources:
         reservations:
           devices: [{driver: nvidia, count: all, capabilities: [gpu, compute, utility]}]
-    # NVIDIA's hook adds GPUs without telling Docker, so `systemctl daemon-reload` would take them
-    # away. Their number and some of their majors vary, so this allows all character devices.
-    # Through Docker's socket, the agent can open those anyway.
+    # NVIDIA's hook adds GPUs without telling Docker, so `systemctl daemon-reload` would revoke
+    # access to them. The number of GPUs and some major device numbers vary, so this rule allows all
+    # character devices. The agent can already open those devices through Docker's socket.
     device_cgroup_rules: ["c *:* rw"]
     devices: ["/dev/kmsg:/dev/kmsg:r"]
     cap_add:
@@ -24,6 +24,6 @@ services:
     volumes:
       - /sys/fs/cgroup:/sys/fs/cgroup
       - /sys/fs/bpf:/sys/fs/bpf
-      # Names the owners of outside programs on the GPUs.
+      # Lets the agent name the owners of other programs that use the GPUs.
       - /etc/passwd:/etc/passwd:ro
   doctor: *gpus

@@ -1,10 +1,13 @@
-// Where and how the gateway listens. Both the gateway and Prometheus's target follow this file.
+// Works out the gateway's address and whether it uses TLS. Both the gateway's flags and
+// Prometheus's scrape target are derived from this result.
 import { existsSync, readFileSync } from 'node:fs';
 
 /**
- * Reads the section `gateway` of the site file, and the gateway's data directory.
- * The gateway remembers a certificate that is deleted from the site file. Under Compose it forgets
- * the certificate, unless it would then refuse to serve the other machines that it has served.
+ * Takes the section `gateway` of the site file, and the gateway's data directory.
+ *
+ * The gateway normally remembers a certificate that was removed from the site file. Under Compose
+ * the certificate is dropped, unless the gateway listens beyond loopback without a proxy, where it
+ * would refuse to serve plain HTTP.
  */
 export function listeningOf({ host, tlsCert, behindProxy } = {}, data) {
   const file = `${data}/cluster.json`;

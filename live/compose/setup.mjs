@@ -81,7 +81,8 @@ mkdirSync('gateway/logs', { recursive: true });
 for (const folder of ['gateway', 'gateway/logs']) chownSync(folder, USER, USER);
 chmodSync('gateway', 0o700);
 
-// The gateway's user may be unable to read the checkout, depending on the operator's umask.
+// Copy the scripts, because the operator's umask may keep the gateway's user from reading the
+// checkout.
 for (const name of GATEWAY_SCRIPTS) {
   write(`scripts/${name}`, readFileSync(`/compose/${name}`));
   chmodSync(`scripts/${name}`, 0o755);

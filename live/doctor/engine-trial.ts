@@ -6,9 +6,9 @@ type Settings = Parameters<typeof creationOf>[0];
 type Request = Parameters<typeof creationOf>[1];
 
 /**
- * Asks Docker whether a kernel's container could have these mounts or GPUs. Only Docker knows: the
- * doctor may itself run in a container, which has other files and programs than the machine.
- * Docker checks mounts when it creates a container, and GPUs when it starts one.
+ * Asks Docker whether a kernel's container could have these mounts or GPUs. Only Docker can tell,
+ * because the doctor may itself run in a container, with different files and programs than the
+ * machine. Docker checks mounts when it creates a container, and GPUs when it starts the container.
  * @throws NbosError with Docker's refusal, or image-missing
  */
 export async function tryContainer(

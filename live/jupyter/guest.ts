@@ -3,7 +3,7 @@ import { bytesOf } from './headers.ts';
 
 /**
  * Whether a request comes from a guest: a client such as `nbos exec`, which shares a notebook's
- * kernel, makes no pauses, and fetches its outputs itself.
+ * kernel, sends cells without pauses between them, and fetches its outputs itself.
  */
 export function isFromGuest({ metadata }: { readonly metadata: string }): boolean {
   if (!metadata.includes('"guest"')) return false;
@@ -12,8 +12,8 @@ export function isFromGuest({ metadata }: { readonly metadata: string }): boolea
 
 /** The field `nbos` in the metadata of a reply to a guest. Agents up to 0.7.0 send none. */
 export interface GuestReply {
-  /** How often the kernel was restarted. Each restart begins the execution counts anew. */
+  /** How often the kernel was restarted. Each restart resets the execution counts. */
   readonly restarts: number;
-  /** After an undo: the variables are those after the cell with this execution count. */
+  /** After an undo: the execution count of the cell whose resulting state was restored. */
   readonly undoneTo?: number | undefined;
 }

@@ -1,6 +1,9 @@
 const CURSOR_UP = '\u001b[A';
 const PLAIN_LINES = /[^\r\b]*\n/y;
-/** Limits of the lines that nested progress bars return to. Beyond them, CURSOR_UP stays as text. */
+/**
+ * How far nested progress bars may move the cursor up, and how long their lines may be. Beyond
+ * these limits, CURSOR_UP is kept as text.
+ */
 const MAX_LINES_UP = 32;
 const MAX_BAR_CHARS = 1_000;
 

@@ -3,9 +3,14 @@ import { parseObject } from './fields.ts';
 type Content = Readonly<Record<string, unknown>>;
 
 export const WIDGET_VIEW = 'application/vnd.jupyter.widget-view+json';
-/** Beyond this number, the bar that has not changed for the longest time is no longer followed. */
+/**
+ * The most bars that are tracked. Beyond this number, the least recently changed bar is dropped.
+ */
 const MAX_BARS = 200;
-/** A bar's messages are far shorter. Other widgets' messages can be megabytes long. */
+/**
+ * Longer messages are not parsed. A progress bar's messages are far shorter, while other widgets'
+ * messages can be megabytes long.
+ */
 const MAX_MESSAGE_BYTES = 4_096;
 const ENTITIES: Record<string, string> = { lt: '<', gt: '>', amp: '&', quot: '"', '#x27': "'" };
 
@@ -17,7 +22,10 @@ interface Bar {
   display?: Content;
 }
 
-/** Whether a display is a widget whose text is a bar, and not a `repr` such as `HBox(…)`. */
+/**
+ * Whether a display is a widget whose plain text is a progress bar, and not a `repr` such as
+ * `HBox(…)`.
+ */
 export function isWidgetBar(data: Content): boolean {
   const text = data['text/plain'];
   return (
@@ -29,8 +37,9 @@ export function isWidgetBar(data: Content): boolean {
 }
 
 /**
- * Follows the progress bars that tqdm draws with ipywidgets. A bar's display has the text of its
- * first state only, and later states go to two labels. This class turns them into display updates.
+ * Tracks the progress bars that tqdm draws with ipywidgets. A bar's display_data contains only the
+ * text of its first state, and tqdm sends later states to two label widgets. This class turns the
+ * label changes into display updates.
  */
 export class WidgetBars {
   /** by the comm id of the box around the bar */
@@ -41,7 +50,10 @@ export class WidgetBars {
     return this.#bars.size * MAX_MESSAGE_BYTES;
   }
 
-  /** If this display_data shows a bar, returns it with the display id that its updates will have. */
+  /**
+   * If this display_data shows a tracked bar, returns the content with the display id that the
+   * bar's updates will have.
+   */
   adopt(content: Content): Content | undefined {
     const data = Object(content['data']);
     const id = Object(data[WIDGET_VIEW])['model_id'];
@@ -53,7 +65,10 @@ export class WidgetBars {
     return { ...content, transient };
   }
 
-  /** Takes any iopub message. If it changes a bar, returns the content of an update_display_data. */
+  /**
+   * Takes any iopub message. If the message changes a bar, returns the content of an
+   * update_display_data.
+   */
   follow(
     type: string,
     message: Uint8Array,

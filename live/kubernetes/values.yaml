@@ -74,8 +74,8 @@ agents:
   # More volumes of the pod, such as data sets, and their mounts in both the agent and its engine.
   extraVolumes: []
   extraVolumeMounts: []
-  # An agent that is asked to end has so long, less 15 s, to finish cells and to hand its kernels
-  # over. It then interrupts the cells, and has up to 180 s more to save their variables.
+  # A stopping agent has this time, less 15 s, to finish cells and to hand its kernels over. The
+  # agent then interrupts the remaining cells, and has up to 180 s more to save their variables.
   gracePeriodSeconds: 180
   # Evictions leave at least so many agents, and all but one of the pools' `nodes`.
   minAvailable: 1

@@ -102,7 +102,9 @@ export class History {
     this.#push({ ...this.head, last: count, nextCellId: '', name }, condition);
   }
 
-  /** Gives a state that was named after the last cell the faults that its verification has found. */
+  /**
+   * Updates the state that `%keep` named after the last cell with the result of its verification.
+   */
   amendKept({ unreplicated, stateBytes, ...pins }: Condition): void {
     const state = this.states.at(-1);
     if (state?.label.name === undefined) return;

@@ -118,8 +118,8 @@ services:
       - /var/lib/notebookos:/var/lib/notebookos
       - /srv/notebooks:/srv/notebooks
     secrets: [agents.keys]
-    # handOverMs, and three minutes to save large variables. The new agent starts once the old one
-    # has released its data.
+    # Allows for handOverMs, plus three minutes to save large variables. The new agent starts once
+    # the old agent has released its data.
     stop_grace_period: 200s
     # What lets it come before the work of kernels on a busy node.
     cap_add: [SYS_NICE]

@@ -16,7 +16,7 @@ export interface ForkAnswer {
   path: string;
   /** the point in the original kernel's history that was copied, such as "after [12]" (cell 12) */
   when: string;
-  /** the execution count of the last cell whose changes the fork has; absent up to 0.7.0 */
+  /** the execution count of the last cell whose changes the fork includes; absent up to 0.7.0 */
   lastCell?: number | undefined;
   /** messages for the user on what the forked kernel lacks, or shares with the original kernel */
   notes: readonly string[];

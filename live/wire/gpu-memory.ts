@@ -30,11 +30,14 @@ export interface Outsider {
  */
 export type ParkingStatus =
   | { readonly state: 'waiting' | 'trying' }
-  /** `whyNoExportable`: why processes with exportable memory, as JAX has, are not parked */
+  /** `whyNoExportable`: why processes with exportable GPU memory, such as JAX's, are not parked */
   | { readonly state: 'on'; readonly whyNoExportable?: string }
   | { readonly state: 'off'; readonly reason: string };
 
-/** `whyNoRoom` of a host that has just started, or whose GPUs have had no room for a trial. */
+/**
+ * The value of `whyNoRoom` while the trial of the libcuda.so.1 stand-in is pending: the host has
+ * just started, or its GPUs have had no room for the trial.
+ */
 export const STAND_IN_AWAITED = 'its trial has not ended yet';
 
 /** What a heartbeat says about the memory of a host's real GPUs. */

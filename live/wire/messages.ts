@@ -415,7 +415,7 @@ export type AgentNotice =
       unfitGpus?: readonly UnfitGpu[];
       /** Sent by hosts with real GPUs, from version 0.5.0 on. */
       gpuReport?: GpuReport;
-      /** what the GPUs' driver says instead of answering; absent before 0.8.0 */
+      /** the GPU driver's error while the agent cannot query it; absent before 0.8.0 */
       driverError?: string;
       /** The hosts from which this one gets no messages. Absent if none, and before 0.7.0. */
       unheard?: readonly string[];

@@ -37,9 +37,9 @@ const STOPS: Record<Result['state'], string> = {
   running: 'is still running',
 };
 
-/** `nbos exec`: runs code or a notebook's cells in the notebook's kernel, and prints the outputs. */
+/** `nbos exec`: runs code or a notebook's cells in the notebook's kernel, and prints outputs. */
 export async function execCode(given: Arguments): Promise<void> {
-  // Until a cell is sent, a signal ends this command at once.
+  // Remove the signal handlers, so that a signal ends this command at once until a cell is sent.
   process.removeAllListeners('SIGINT').removeAllListeners('SIGTERM');
   checkFlags(given);
   const code = await codeOf(given);
@@ -60,7 +60,7 @@ export async function execCode(given: Arguments): Promise<void> {
   const writer = new NotebookWriter(client, kernel, isFile(name) ? name : undefined, onNote);
   if (writes) await writer.catchUp();
   const file = namedNotebook(client, name, onNote);
-  // Reading first also refuses a damaged file before any code has run.
+  // Read the notebook now, so that a damaged file is rejected before any code runs.
   const notebook = writes ? await file.read() : undefined;
   const queue = choice === undefined ? undefined : new CellQueue(file, notebook!, choice, onNote);
   let cell: ChosenCell | undefined = queue ? queue.take() : { code };
@@ -120,13 +120,15 @@ async function codeOf(given: Arguments): Promise<string> {
   }
   const isPiped = !process.stdin.isTTY && !process.argv.includes('');
   const code = typed ?? (isPiped ? await readAll(process.stdin) : '');
-  // The last line break of a here-document would be an empty line in the notebook.
+  // Drop a here-document's final line break, which would add an empty line to the notebook's cell.
   if (code.trim() !== '') return isSet(given, 'append') ? code.replace(/\r?\n$/, '') : code;
   const hint = `Give it as an argument or on standard input: nbos exec NOTEBOOK 'print(1)'`;
   throw new NbosError('usage', 'there is no code to run', hint);
 }
 
-/** Says at which of a notebook's cells `--cells` has stopped, and why. '' for other code. */
+/**
+ * Says at which cell `--cells` stopped, and why. Returns '' for code that is not from `--cells`.
+ */
 function stopText(
   name: string,
   { place }: ChosenCell,

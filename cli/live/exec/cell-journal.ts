@@ -15,22 +15,25 @@ import { runningFolder } from '../../../live/client/running.ts';
 import { makeFolder, unwritable, writeWholeFile } from '../../../traces/files/output.ts';
 import type { NotebookCell } from '../inspect/notebook-text.ts';
 
-/** What `nbos exec` remembers, between its commands, about one kernel's cells for a notebook. */
+/**
+ * The state that `nbos exec` keeps on disk between commands: the cells that were sent to one
+ * kernel, and whose results belong in a notebook.
+ */
 export interface Journal {
   v: 1;
-  /** as from `fullName` */
+  /** the notebook's name, as returned by `fullName` */
   notebook: string;
-  /** The kernel's restarts at its latest reply. Execution counts begin anew with each. */
+  /** The restart count in the kernel's latest reply. Each restart resets the execution counts. */
   restarts?: number | undefined;
   /** cells that were sent, and whose results are not in the notebook yet */
   sent: SentEntry[];
   appended: AppendedEntry[];
-  /** each undo's own execution count, and the count that it returned to */
+  /** for each undo: its own execution count, and the execution count whose state it restored */
   undos: { count: number; to: number }[];
 }
 
 export interface SentEntry {
-  /** the id of the request, and of the cell that is appended for it */
+  /** the message id of the execute request; also the id of the cell that `--append` adds */
   id: string;
   code: string;
   sentAt: number;
@@ -43,24 +46,32 @@ export interface AppendedEntry {
   code: string;
   count: number;
   restarts?: number | undefined;
-  /** The whole cell while it is not in the notebook, from where a later undo can bring it back. */
+  /**
+   * The complete cell, kept here while it is not in the notebook, so that it can be inserted later,
+   * for example when an undo is reverted.
+   */
   outside?: NotebookCell | undefined;
 }
 
 const MAX_ENTRIES = 1_000;
-/** Longer than the undo history of an unused kernel lasts. */
+/** Journals older than this are deleted. An unused kernel's undo history expires sooner. */
 const MAX_AGE_MS = 90 * 86_400_000;
 const MAX_LOCK_MS = 150_000;
 const LOCK_POLL_MS = 20;
 
-/** The places for a kernel's journal. A coding agent's sandbox often allows only the second. */
+/**
+ * The two possible paths of a kernel's journal. A coding agent's sandbox often allows writing only
+ * to the temporary directory.
+ */
 function journalPaths(kernel: string): [usual: string, temporary: string] {
   const name = `${encodeURIComponent(kernel)}.json`;
   const temporary = join(tmpdir(), `nbos-cells-${process.getuid?.() ?? 0}`);
   return [join(dirname(runningFolder()), 'cells', name), join(temporary, name)];
 }
 
-/** Whether no other user can have put the file there. */
+/**
+ * Whether the file's directory belongs to this user, and not to somebody who could plant a file.
+ */
 function isInOwnFolder(path: string): boolean {
   const folder = lstatSync(dirname(path), { throwIfNoEntry: false });
   return folder?.isDirectory() === true && folder.uid === (process.getuid?.() ?? folder.uid);
@@ -71,7 +82,7 @@ export function hasJournal(kernel: string): boolean {
   return existsSync(usual) || (existsSync(temporary) && isInOwnFolder(temporary));
 }
 
-/** The kernels that were sent cells for this notebook whose results are not written yet. */
+/** The ids of the kernels that were sent cells whose results are not yet in this notebook. */
 export function kernelsWithSentCells(notebook: string): string[] {
   return journalPaths('').flatMap((example) => {
     const folder = dirname(example);
@@ -104,8 +115,8 @@ async function lockJournal(kernel: string): Promise<[string, () => Promise<void>
 }
 
 /**
- * Lets `use` change a kernel's journal, and stores the journal even if `use` fails. Commands take
- * turns, so they also do not overwrite each other's changes to the notebook.
+ * Locks a kernel's journal, lets `use` change it, and saves it even if `use` fails. The lock also
+ * keeps concurrent commands from overwriting each other's changes to the notebook.
  * @throws NbosError file-unwritable, file-corrupt, data-locked
  */
 export async function withJournal(
@@ -136,7 +147,7 @@ function readJournal(path: string): Journal {
     const journal = JSON.parse(readFileSync(path, 'utf8')) as Journal;
     if (journal.v === 1) return journal;
   } catch {
-    // The error below also covers a newer format.
+    // Invalid JSON gets the same error as an unknown version, below.
   }
   const hint = 'Delete it. An undo then leaves the cells that were appended so far.';
   throw new NbosError('file-corrupt', `${path} is no list of appended cells of version 1`, hint);
@@ -151,7 +162,10 @@ function removeOld(folder: string): void {
   }
 }
 
-/** An empty LevelDB provides a lock that is released however the command ends. */
+/**
+ * Locks a journal by opening an empty LevelDB, whose file lock is released even if the command
+ * crashes. Returns the function that unlocks.
+ */
 async function lock(path: string): Promise<() => Promise<void>> {
   const folder = `${path}.lock`;
   const { ClassicLevel } = await import('classic-level');
@@ -171,7 +185,10 @@ async function lock(path: string): Promise<() => Promise<void>> {
   throw new NbosError('data-locked', message, 'End that command.');
 }
 
-/** Whether the cell with this execution count has a part in the variables as they are after `now`. */
+/**
+ * Whether the cell with execution count `count` contributes to the variables as they are after the
+ * cell `now`. False if an undo has reverted the cell, or if the cell ran later.
+ */
 export function isInEffect({ undos }: Pick<Journal, 'undos'>, count: number, now: number): boolean {
   let last = now;
   for (const undo of undos.toSorted((a, b) => b.count - a.count))

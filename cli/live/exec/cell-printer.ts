@@ -54,7 +54,7 @@ export class CellPrinter {
     }
   }
 
-  /** Call between two cells. `error` then reports the next cell alone. */
+  /** Call between two cells. Flushes held output, and forgets the previous cell's error. */
   nextCell(): void {
     for (const folded of Object.values(this.#folded)) folded.close();
     this.#printed.error = null;

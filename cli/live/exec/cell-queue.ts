@@ -3,14 +3,17 @@ import type { NotebookFile } from '../inspect/notebook-file.ts';
 import type { NotebookText } from '../inspect/notebook-text.ts';
 import { type ChosenCell, choiceOf, chosenCells } from './chosen-cells.ts';
 
-/** The cells that `--cells` has yet to run. Follows the edits that somebody saves meanwhile. */
+/**
+ * The cells that `--cells` has yet to run. The queue picks up edits that are saved to the notebook
+ * while the command runs.
+ */
 export class CellQueue {
   rest: ChosenCell[];
   readonly #file: NotebookFile;
   readonly #isAll: boolean;
   readonly #note: (text: string) => void;
   readonly #taken: ChosenCell[] = [];
-  /** all cells with code, as last read */
+  /** all non-empty code cells of the notebook, as last read */
   #known: ChosenCell[];
   #hasChanged = false;
 
@@ -34,7 +37,7 @@ export class CellQueue {
     return cell;
   }
 
-  /** Call after each cell. */
+  /** Reads the notebook again and applies any edits to the queue. Call after each cell. */
   async reread(): Promise<void> {
     const { name } = this.#file;
     const now = chosenCells(await this.#file.read(), 'all', name);
@@ -56,7 +59,9 @@ export class CellQueue {
       this.#note(`${name} was edited. The new code is used for --cells ${choiceOf(fresh)}.`);
   }
 
-  /** Call at the end. Names the cells that were edited or added too late for their turn. */
+  /**
+   * Tells the user which cells were edited or added too late to be run. Call after the last cell.
+   */
   noteMissed(): void {
     if (!this.#hasChanged) return;
     const planned = [...this.#taken, ...this.rest];
@@ -71,7 +76,10 @@ export class CellQueue {
   }
 }
 
-/** The cell as it is now. Without ids, only its code identifies a cell, and the nearest is taken. */
+/**
+ * Finds `cell` among the notebook's current cells `now`. Cells without ids are matched by their
+ * code, and the match nearest to the old position wins.
+ */
 function find(cell: ChosenCell, now: readonly ChosenCell[]): ChosenCell | undefined {
   const distance = ({ place }: ChosenCell): number => Math.abs(place!.at - cell.place!.at);
   return now

@@ -10,7 +10,7 @@ import type { NotebookWriter } from './notebook-writer.ts';
 import { type Outcome, SentCell } from './sent-cell.ts';
 
 const KERNEL_ID_CHARS = 8;
-/** Node's timers fire at once for longer times. */
+/** The longest delay that `setTimeout` supports. With a longer delay, the timer fires at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 export type Result = Outcome & { id: string };
@@ -25,7 +25,7 @@ interface RunnerParts {
   writes: boolean;
 }
 
-/** Runs the cells of one `nbos exec`, under that command's signals and time limit. */
+/** Runs the cells of one `nbos exec` command, and handles its signals and its `--wait` limit. */
 export class CellRunner {
   isInterrupted = false;
   readonly #parts: RunnerParts;
@@ -44,7 +44,8 @@ export class CellRunner {
     });
     const waitMs = isSet(given, 'detach') ? 0 : numberOf(given, 'wait');
     this.#leaving = new Promise((resolve) => {
-      // A program that limits the time of its commands must not end a training by that.
+      // SIGTERM detaches from the cell without interrupting it, so that a caller's command timeout
+      // does not abort a training run.
       process.once('SIGTERM', resolve);
       if (waitMs !== undefined) setTimeout(resolve, Math.min(waitMs, MAX_TIMER_MS)).unref();
     });
@@ -87,7 +88,10 @@ export class CellRunner {
   }
 }
 
-/** A cell that shows an error has failed, although IPython reports success, as after `%run`. */
+/**
+ * Builds a cell's result. A cell with an error output counts as failed even if IPython reports
+ * success, as it does after a failed `%run`.
+ */
 export function resultOf(id: string, outcome: Outcome, printer: CellPrinter): Result {
   const hasFailed = outcome.state === 'ok' && printer.hasError;
   return { ...outcome, id, ...(hasFailed && { state: 'error' }) };

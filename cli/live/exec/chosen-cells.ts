@@ -4,7 +4,7 @@ import { type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
 import type { SentEntry } from './cell-journal.ts';
 
 export interface ChosenCell extends Pick<SentEntry, 'code' | 'place'> {
-  /** Whether the cell has the tag with which Jupyter's Run All goes on after its error. */
+  /** Whether the cell has the tag `raises-exception`, so that later cells run even if it fails. */
   mayFail?: boolean;
 }
 

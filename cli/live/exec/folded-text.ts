@@ -3,10 +3,10 @@ import { TerminalText } from '../../../live/jupyter/terminal-text.ts';
 
 /** Nested progress bars move the cursor up by at most this many lines. */
 const MAX_HELD_LINES = 8;
-/** A longer line is no progress bar, and is passed on in parts. */
+/** A longer line is not a progress bar, and is passed on in parts. */
 const MAX_LINE_CHARS = 100_000;
 const ESCAPE = '\u001b';
-/** The end of a line, the cursor's move up, and the erasing of a line. */
+/** Matches a line break, or an ANSI sequence that moves the cursor up or erases a line. */
 const CONTROL = new RegExp(`(\\r?\\n|${ESCAPE}\\[\\d*A|${ESCAPE}\\[2K|\\r${ESCAPE}\\[0?K)`);
 
 interface Line {
@@ -16,8 +16,8 @@ interface Line {
 }
 
 /**
- * Passes on a growing text with only the last state of each line that is redrawn, as by a progress
- * bar. Other lines are passed on unchanged, as soon as they are complete.
+ * Filters streamed text so that a line that is redrawn, such as a progress bar, is passed on only
+ * in its final state. Other lines are passed on unchanged, as soon as they are complete.
  */
 export class FoldedText {
   readonly #pass: (text: string) => void;
@@ -44,7 +44,7 @@ export class FoldedText {
     if (this.#lines[this.#row]!.text.length > MAX_LINE_CHARS) this.close();
   }
 
-  /** Passes on the lines that could still change. */
+  /** Flushes the lines that were held back because they could still be redrawn. */
   close(): void {
     const rest = this.#lines.map(textOf).join('');
     this.#lines = [newLine()];
@@ -52,7 +52,7 @@ export class FoldedText {
     if (rest !== '') this.#pass(rest);
   }
 
-  /** Moves to the next line, and returns the lines that no bar will return to. */
+  /** Moves to the next line, and returns the lines that no progress bar will redraw. */
   #lineFeed(end: string): Line[] {
     const line = this.#lines[this.#row]!;
     line.end = end;

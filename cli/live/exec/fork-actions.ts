@@ -42,7 +42,8 @@ export async function forkNotebook(given: Arguments): Promise<void> {
       'A fork keeps the working directory, because its variables may hold relative paths.',
     );
   const writer = new NotebookWriter(client, kernel.id, undefined, (text) => printNote(given, text));
-  // The copy needs the appended cells that have ended since their command left.
+  // Write the results of appended cells that finished after their `nbos exec` exited, so that the
+  // copy includes them.
   await writer.update();
   const copy = join(dirname(from), name);
   const discard = await (local ? copyHere(from, copy) : copyInWorkspace(client, from, copy));

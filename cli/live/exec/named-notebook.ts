@@ -16,7 +16,10 @@ export function onServer(name: string): { path: string; url: string } {
   return { path, url: `/api/contents/${path.split('/').map(encodeURIComponent).join('/')}` };
 }
 
-/** The notebook with this name: a file here, or `server:PATH`, which is saved as JupyterLab does. */
+/**
+ * Opens a notebook by name: a local file, or `server:PATH`, which is read and saved through the
+ * contents API.
+ */
 export function namedNotebook(
   client: AdminClient,
   name: string,
@@ -32,7 +35,8 @@ export function namedNotebook(
     const result = edit(notebook);
     if (notebook.text === before) return result;
     const content = JSON.parse(notebook.text);
-    // The server marks the cells that it knows. A new one has the outputs of the user's own kernel.
+    // The server sets `trusted` on the existing code cells. A cell without the flag is new, and can
+    // be trusted because its outputs come from the user's own kernel.
     for (const { cell_type, metadata } of content.cells)
       if (cell_type === 'code' && metadata) metadata.trusted ??= true;
     await client.send(url, { method: 'PUT', body: { type: 'notebook', content } });

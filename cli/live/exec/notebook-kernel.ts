@@ -20,13 +20,15 @@ interface Content {
 interface Place {
   request: object;
   content: Content | undefined;
-  /** For a notebook that this command has created, whose kernelspec is not known yet. */
+  /**
+   * Set if this command has created the notebook, whose metadata does not name a kernelspec yet.
+   */
   created?: { folder: string; setMetadata(metadata: object): Promise<void> | void } | undefined;
 }
 
 interface Joined {
   id: string;
-  /** of the kernelspec */
+  /** the name of the kernelspec */
   name: string;
 }
 
@@ -49,7 +51,10 @@ export async function kernelOf(client: AdminClient, name: string, wish: Wish): P
   return kernel.id;
 }
 
-/** A notebook's metadata as Jupyter writes it. Without it, JupyterLab asks for a kernel. */
+/**
+ * Builds the metadata that Jupyter writes into a new notebook. Without this metadata, JupyterLab
+ * asks the user to select a kernel.
+ */
 async function metadataOf(client: AdminClient, name: string, folder: string): Promise<object> {
   const url = `/api/kernelspecs/${encodeURIComponent(name)}?near=${encodeURIComponent(folder)}`;
   const { spec } = await client

@@ -18,9 +18,12 @@ import {
 import { fullName, namedNotebook } from './named-notebook.ts';
 import type { Outcome } from './sent-cell.ts';
 
-/** After this time, a cell that the gateway does not list will not arrive there any more. */
+/** A sent cell that the gateway still does not list after this time is considered lost. */
 const MAX_ARRIVAL_MS = 60_000;
-/** Our notes to the user begin so. They are about one run, and are no output of the notebook. */
+/**
+ * Matches the notes that NotebookOS prints for the user. They concern a single run, so they are not
+ * saved in the notebook.
+ */
 const NOTE_LINES = /^NotebookOS: .*\n?/gm;
 
 const UNDO_HINT = 'Its changes to variables stay. To make them match the file, run %undo.';
@@ -28,9 +31,9 @@ const UNDO_HINT = 'Its changes to variables stay. To make them match the file, r
 type OwnCell = Outcome & { id: string };
 
 /**
- * Writes the results of `--cells` and `--append` into a notebook, and keeps the appended cells in
- * step with undos. A cell is noted before it is sent, so that a later command can write its result
- * if this one has left by then.
+ * Writes the results of `--cells` and `--append` into a notebook, and removes or restores appended
+ * cells after an undo. Each cell is recorded in the journal before it is sent, so that a later
+ * command can write the result if this command exits first.
  */
 export class NotebookWriter {
   readonly #client: AdminClient;
@@ -38,7 +41,7 @@ export class NotebookWriter {
   readonly #name: string | undefined;
   readonly #note: (text: string) => void;
 
-  /** Without a `name`, the notebook is the one that the last command named. */
+  /** If `name` is undefined, the writer uses the notebook that is recorded in the journal. */
   constructor(
     client: AdminClient,
     kernel: string,
@@ -58,7 +61,10 @@ export class NotebookWriter {
     });
   }
 
-  /** Call before a command writes. Brings the file up to date, and names the cells that it lacks. */
+  /**
+   * Writes pending results to the notebook, and warns about appended cells that have disappeared
+   * from it. Call before running cells whose results go into the notebook.
+   */
   async catchUp(): Promise<void> {
     const name = this.#name!;
     if (!hasJournal(this.#kernel)) return this.#giveUpOnEarlierKernels(name);
@@ -66,7 +72,7 @@ export class NotebookWriter {
     await withJournal(this.#kernel, async (journal) => {
       if (journal.appended.length === 0) return;
       const notebook = await namedNotebook(this.#client, name, this.#note).read();
-      // Without ids, an edited cell looks like a missing one.
+      // Without cell ids, an edited cell cannot be told from a deleted cell.
       if (!notebook.hasCellIds) return;
       const gone = journal.appended.filter(
         (entry) => entry.outside === undefined && indexOfAppended(notebook, entry) < 0,
@@ -79,7 +85,10 @@ export class NotebookWriter {
     });
   }
 
-  /** Call when the kernel is shut down. Names the cells that will never be written. */
+  /**
+   * Drops the pending cells, and tells the user that their results will never be written. Call when
+   * the kernel is shut down.
+   */
   async giveUp(): Promise<void> {
     if (!hasJournal(this.#kernel)) return;
     await withJournal(this.#kernel, ({ notebook, sent }) => {
@@ -92,7 +101,10 @@ export class NotebookWriter {
     });
   }
 
-  /** A kernel can also be shut down in JupyterLab, or for being idle. */
+  /**
+   * Drops the pending cells of the notebook's earlier kernels that were shut down by other means,
+   * such as JupyterLab or the idle timeout.
+   */
   async #giveUpOnEarlierKernels(name: string): Promise<void> {
     const earlier = kernelsWithSentCells(fullName(name));
     const { kernels = [] } = earlier.length > 0 ? await this.#client.status() : {};
@@ -101,7 +113,10 @@ export class NotebookWriter {
         await new NotebookWriter(this.#client, kernel, name, this.#note).giveUp();
   }
 
-  /** Writes what has ended since the last command. `own` is the cell that this command has run. */
+  /**
+   * Writes the results of finished cells to the notebook, and applies undos to its appended cells.
+   * `own` is the cell that this command has run.
+   */
   async update(own?: OwnCell): Promise<void> {
     if (!hasJournal(this.#kernel)) return;
     await withJournal(this.#kernel, async (journal) => {
@@ -113,7 +128,7 @@ export class NotebookWriter {
       journal.restarts = restarts;
       for (const entry of journal.appended) entry.restarts ??= before;
       if (undoneTo !== undefined) journal.undos.push({ count: own!.count, to: undoneTo });
-      // Cells from before a restart are the user's to keep or delete.
+      // Stop tracking cells from before a kernel restart, so that an undo never removes them.
       const isRecent = (entry: AppendedEntry): boolean => entry.restarts === restarts;
       journal.appended = journal.appended.filter(isRecent);
       await this.#takeResults(journal, file, own, before);
@@ -122,7 +137,7 @@ export class NotebookWriter {
     });
   }
 
-  /** Gives a fork's copy of the notebook the appended cells of the state that was forked. */
+  /** Adds and removes appended cells in a fork's copy of the notebook to match the forked state. */
   async adjustFork(copy: string, lastCell: number): Promise<void> {
     if (!hasJournal(this.#kernel)) return;
     await withJournal(this.#kernel, async (journal) => {
@@ -197,8 +212,9 @@ function belongs(journal: Journal, { restarts, count }: AppendedEntry, now: numb
 }
 
 /**
- * Adds and removes appended cells, so that the notebook has those that are in effect after the cell
- * `now`. Returns the journal's new entries. A cell that somebody has edited or deleted is left so.
+ * Adds and removes appended cells, so that the notebook has exactly the cells that are in effect
+ * after the cell `now`. Returns the journal's new entries. A cell that somebody has edited or
+ * deleted is left alone.
  */
 function arrange(notebook: NotebookText, journal: Journal, now: number) {
   const result = { appended: [] as AppendedEntry[], added: 0, removed: 0, edited: 0 };
@@ -233,7 +249,10 @@ function indexOfAppended(notebook: NotebookText, { id, code, count }: AppendedEn
   );
 }
 
-/** The index that a cell has now, or -1 if its code has changed. Without ids, the nearest. */
+/**
+ * The current index of a sent cell in the notebook, or -1 if the cell was edited or deleted.
+ * Without cell ids, the nearest cell with the same code is chosen.
+ */
 function indexOfSent({ cells }: NotebookText, { code, place }: SentEntry): number {
   const distance = (at: number): number => Math.abs(at - place!.at);
   const hasId = place!.id !== undefined && cells.some(({ id }) => id !== undefined);
@@ -245,7 +264,10 @@ function indexOfSent({ cells }: NotebookText, { code, place }: SentEntry): numbe
   return same.sort((a, b) => distance(a) - distance(b))[0] ?? -1;
 }
 
-/** The file lacks the state of widgets, so Jupyter would show an error instead of a bar's text. */
+/**
+ * Keeps only the text of a widget progress bar. The notebook file has no widget state, so Jupyter
+ * would show an error in place of the widget.
+ */
 function withBarAsText(output: NotebookOutput): NotebookOutput {
   if (output.output_type !== 'display_data' || !isWidgetBar(output.data)) return output;
   const { [WIDGET_VIEW]: _view, ...data } = output.data;

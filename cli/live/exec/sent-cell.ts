@@ -50,8 +50,8 @@ export class SentCell {
   }
 
   /**
-   * Runs the code until it ends, or until `leaving` resolves. The cell then continues. `cellId` is
-   * the id of the notebook's cell that has this code.
+   * Runs the code, and waits until the cell ends or `leaving` resolves. In the second case the cell
+   * keeps running. `cellId` is the id of the notebook cell that contains this code.
    */
   async run(code: string, cellId: string | undefined, leaving: Promise<unknown>): Promise<Outcome> {
     let onLost: (error: NbosError) => void = () => undefined;
@@ -127,7 +127,10 @@ export class SentCell {
     else this.#printer.add(output);
   }
 
-  /** Like a bar of text, a widget's bar is printed once, in its last state. */
+  /**
+   * Holds back the output if it is a widget progress bar, and returns true if so. Like a text
+   * progress bar, the widget is printed once, in its final state.
+   */
   #holdsBar(content: Record<string, unknown>): boolean {
     const display = this.#bars.adopt(content);
     if (display !== undefined) this.#showBar(display, undefined);

@@ -25,7 +25,8 @@ export async function shutDown(given: Arguments): Promise<void> {
     if (!(error instanceof NbosError)) throw error;
     note(`the notebook is not up to date: ${error.message}.`);
   };
-  // The results of cells that have ended since their command left go with the kernel.
+  // Write the results of cells that finished after their `nbos exec` exited. The shutdown deletes
+  // these results.
   const writer = new NotebookWriter(
     client,
     kernel,

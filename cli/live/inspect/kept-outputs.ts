@@ -55,7 +55,10 @@ export async function readOutputs(
   }
 }
 
-/** The text that a stream has gained. Progress bars rewrite the last lines, which are repeated. */
+/**
+ * Returns the text that was added to a stream output since `before`. If a progress bar has
+ * rewritten the last lines, the result moves the cursor back and repeats these lines.
+ */
 function newPartOf(output: NotebookOutput, before: NotebookOutput | undefined): NotebookOutput {
   if (output.output_type !== 'stream' || before?.output_type !== 'stream') return output;
   const { text } = output;

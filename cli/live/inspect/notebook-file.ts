@@ -18,13 +18,16 @@ export interface NotebookFile {
   /** @throws NbosError file-not-found, file-corrupt */
   read(): Promise<NotebookText>;
   /**
-   * Applies `edit` to the notebook as it is now, so that others' saves are kept.
+   * Applies `edit` to the notebook's current content, so that changes saved by others are kept.
    * @throws NbosError as `read`, and file-unwritable
    */
   change<Result>(edit: (notebook: NotebookText) => Result): Promise<Result>;
 }
 
-/** Jupyter saves in place, so a notebook is incomplete for a moment. */
+/**
+ * How long to retry reading a notebook that does not parse. Jupyter saves in place, so the file is
+ * incomplete during a save.
+ */
 const MAX_SAVE_MS = 2_000;
 const SAVE_POLL_MS = 50;
 /** Outputs that Jupyter shows in full only in a trusted notebook. */
@@ -79,7 +82,8 @@ function overwrite(path: string, before: string, text: string): void {
   const usual = join(dirname(path), `.~${basename(path)}`);
   const backup = existsSync(usual) ? `${usual}.${process.pid}` : usual;
   const put = (content: string): void => {
-    // Truncate last, so that a full disk still has room for the old content.
+    // Truncate after writing, so that the file keeps its blocks and the old content can be restored
+    // on a full disk.
     writeFileSync(path, content, { flag: 'r+', flush: true });
     truncateSync(path, Buffer.byteLength(content));
   };
@@ -87,7 +91,7 @@ function overwrite(path: string, before: string, text: string): void {
     writeFileSync(backup, before, { mode: statSync(path).mode & 0o666, flush: true });
     put(text);
   } catch (error) {
-    // If this fails too, the backup stays.
+    // Restore the old content. If that fails too, the backup file is kept.
     if (readFileSync(path, 'utf8') !== before) put(before);
     rmSync(backup, { force: true });
     throw unwritable(path, error);

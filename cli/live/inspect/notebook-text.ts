@@ -9,7 +9,7 @@ export interface NotebookCell {
   outputs?: readonly unknown[];
 }
 
-/** Where a value stands in a JSON text. `key` is undefined for the elements of an array. */
+/** The position of a value in a JSON text. `key` is undefined for the elements of an array. */
 interface Span {
   readonly key: string | undefined;
   readonly from: number;
@@ -21,7 +21,8 @@ const MINOR_WITH_IDS = 5;
 
 /**
  * Edits the cells in a notebook's JSON text, and leaves every other character as it is. Parsing and
- * printing the whole would round large integers, and rewrite 1.0, escapes and the order of keys.
+ * serializing the whole file would round large integers, turn 1.0 into 1, and change escapes and
+ * the order of keys.
  */
 export class NotebookText {
   readonly hasCellIds: boolean;
@@ -123,7 +124,10 @@ export function codeCell(
   };
 }
 
-/** Jupyter sorts an output's keys, and stores texts as lines, which keeps diffs small. */
+/**
+ * Formats an output as Jupyter stores it: with sorted keys, and with text split into lines. This
+ * keeps diffs small.
+ */
 export function asStored(output: unknown): unknown {
   const split = (isText: RegExp, fields: object): [string, unknown][] =>
     Object.entries(fields)
@@ -181,7 +185,10 @@ function spansIn(text: string, start: number): Span[] {
   }
 }
 
-/** A regular expression for a whole string would overflow the stack on a large output. */
+/**
+ * Returns the index after the JSON string that begins at `start`. Uses a loop, because a regular
+ * expression would overflow the stack on a large output.
+ */
 function endOfString(text: string, start: number): number {
   let at = start + 1;
   while (text[at] !== '"') at += text[at] === '\\' ? 2 : 1;

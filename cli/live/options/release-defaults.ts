@@ -86,10 +86,13 @@ export function defaultsOfSite(cluster: ClusterFile): ReturnType<typeof siteDefa
   return siteDefaults(knownRelease(releaseOf(cluster)));
 }
 
-/** The limits in which a site may differ from the built-in defaults: by its release, or by choice. */
+/**
+ * The site's limits that override the built-in defaults: the defaults of the site's release, and
+ * the operator's own values.
+ */
 export function limitsInForce(cluster: ClusterFile): GivenLimits {
   const { limits } = cluster;
-  // A default for keepAwakeDays would override the operator's timer.
+  // A default for keepAwakeDays would override the operator's hibernateAfterMin.
   const timer = 'hibernateAfterMin' in limits && { keepAwakeDays: 0 };
   return { ...defaultsOfSite(cluster).overrides, ...timer, ...limits };
 }

@@ -44,7 +44,10 @@ export type LoadPolicy = (
 
 const DEFAULT_HOSTS = 4;
 const DEFAULT_GPUS = 2;
-/** `nbos up` without GPUs. Its one host can run as many cells at once as the default hosts can. */
+/**
+ * The settings of `nbos up` on a machine without GPUs: one host, with as many simulated GPUs as the
+ * default cluster has in total.
+ */
 export const LAPTOP: Settings = {
   hosts: 1,
   'gpus-per-host': DEFAULT_HOSTS * DEFAULT_GPUS,

@@ -10,12 +10,12 @@ import type { Settings } from '../settings/settings.ts';
 
 /** Settings that make sense only with several hosts or simulated GPUs. */
 const SIMULATING = ['hosts', 'gpus-per-host', 'min-hosts', 'move-every-cell'] as const;
-/** Without a GPU, these settings also ask for the cluster of four simulated hosts. */
+/** On a machine without GPUs, each of these settings also selects four simulated hosts. */
 const STUDYING = ['policy', 'enable-faults', 'provision-command', 'listen-after-invite'] as const;
 
 /**
- * The settings with which a new system is one host, with this machine's GPUs or else with simulated
- * ones. None if the operator asks for a cluster of simulated hosts.
+ * The settings that make a new system a single host, with this machine's GPUs or else with
+ * simulated GPUs. Empty if the operator asks for a cluster of simulated hosts.
  */
 export async function ownGpuSettings(
   given: Settings,

@@ -31,7 +31,7 @@ export interface InForce {
   cluster: ClusterFile;
   /** the scheduler's options */
   config: Config;
-  /** whether its users take turns */
+  /** whether the site's users take turns on GPUs; see `usersTakeTurns` */
   takesTurns: boolean;
   /** the site file as it was last read; undefined without one */
   site: Site | undefined;

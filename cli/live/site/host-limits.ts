@@ -1,7 +1,10 @@
 import { type GivenLimits, isReadForEachReplica, limitsOfHosts } from '../../../live/options.ts';
 import { siteDefaults } from '../../../live/site-defaults.ts';
 
-/** A gateway sends each default that its site has adopted. For the others, the site has the first. */
+/**
+ * The limits that apply unless the gateway sends a value. The gateway sends each newer default that
+ * its site has adopted, so all other limits have their oldest default.
+ */
 const UNLESS_SENT = limitsOfHosts(siteDefaults('0.3.0').overrides);
 
 /** The limits of a host that has joined: its own flags and site file, over the gateway's. */

@@ -106,7 +106,8 @@ async function reachTold(
   if ('nvidia' in (info.Runtimes ?? {}))
     return ok(`${found}, given to containers by runtime nvidia`);
   // NVIDIA's runtime hook gives containers GPUs even without the `nvidia` runtime. Look for the
-  // hook on our PATH, which is like the Docker daemon's unless the doctor runs in a container.
+  // hook on this process's PATH, which resembles the Docker daemon's unless the doctor runs in a
+  // container.
   const byHook = ok(`${found}, given to containers by ${HOOK}`);
   const folders = (env['PATH'] ?? '').split(delimiter);
   if (folders.some((folder) => existsSync(join(folder, HOOK)))) return byHook;

@@ -149,7 +149,8 @@ async function datasetTold(subject: Subject, dataset: Dataset): Promise<Told> {
       await tryContainer(engine, docker, { mounts });
       return ok(path);
     } catch (error) {
-      // Other checks report a missing engine or image. This process's own view must do then.
+      // Other checks report a missing engine or image. After such an error, fall back to looking
+      // for the path from this process.
       if (String(error).includes('source path does not exist')) return missing('ENOENT');
     }
   }

@@ -17,7 +17,9 @@ import type { Uses } from '../shared.ts';
 import type { Quotas } from '../users/quotas.ts';
 import { startsWithoutGpus, type TakeGpus } from './on-demand.ts';
 
-/** A cell plainly uses a GPU if its code, or what the check of its code has found, says so. */
+/**
+ * Matches clear signs of GPU use, in a cell's code or in the reason that its GPU check reported.
+ */
 const NAMES_GPU = /cuda|\bgpus?\b|device_put|device_map|looked for one/i;
 
 export interface AllowanceOptions extends Uses<'loop' | 'expected'> {

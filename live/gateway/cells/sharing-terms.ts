@@ -12,14 +12,14 @@ type Terms = Pick<CellSubmitted, 'wholeGpus' | 'repeat' | 'sweep' | 'leavesGpu'>
 /** Tells the scheduler on what terms a cell or job shares a GPU. */
 export class SharingTerms {
   readonly #repeats = new WeakMap<LiveKernel, Repeats>();
-  /** the kernels whose next GPU cell goes to the free GPU that their user was told of */
+  /** the kernels whose next GPU cell should move to a free GPU, as their user was advised */
   readonly #leaving = new WeakSet<LiveKernel>();
 
   of(kernel: LiveKernel, { submit }: Cell): Terms {
     if (kernel.isJob) return jobSharingOf(submit) ?? { wholeGpus: true };
     if (wantsWholeGpus(kernel.meta, submit)) return { wholeGpus: true };
     const repeat = this.#repeats.get(kernel)?.repeatOf(sourceOf(submit).code);
-    // The interrupted cell may have left a value that cannot be saved.
+    // Do not move a kernel that has unsavable state, which the interrupted cell may have created.
     const leaves = this.#leaving.has(kernel) && kernel.holds === '';
     return { ...(repeat && { repeat }), ...(leaves && { leavesGpu: true }) };
   }

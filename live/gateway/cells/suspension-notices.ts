@@ -147,7 +147,10 @@ export class SuspensionNotices {
     });
   }
 
-  /** Shows or empties the advice under a cell that runs while another one is paused for it. */
+  /**
+   * Shows or clears the advice to move to a free GPU, under a running cell that takes turns with a
+   * suspended cell.
+   */
   #advise(kernel: LiveKernel, cell: Cell, applies: boolean): void {
     if (applies === this.#advised.has(cell)) return;
     if (applies) this.#advised.add(cell);

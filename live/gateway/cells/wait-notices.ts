@@ -109,7 +109,8 @@ export class WaitNotices {
       else if (this.#said.get(first)?.kind === 'cut-off')
         this.#send(kernel, first, backText(kernel));
       else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
-      // Until its code begins, a cell that has GPUs may still wait for room on them.
+      // Wait for `inputShown`: until its code begins, a cell that has GPUs may still be waiting for
+      // memory on them.
       else if (this.#said.get(running)?.kind === 'waiting' && running.inputShown)
         this.#sayStarted(kernel, running);
     }
@@ -304,7 +305,7 @@ export class WaitNotices {
     if (execution?.state === 'gpu-wait') {
       const { mustStay, awaitsOwnGpus } = this.#core.whyWaits(execution);
       const pin = mustStay && kernel.holds ? `${WAITS_FOR_PIN}${kernel.holds}.` : undefined;
-      // The cell can only use its process's GPUs, so its place in the queue says nothing.
+      // The cell can only use its process's GPUs, so its position in the queue is irrelevant.
       if (awaitsOwnGpus)
         return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);
       const kind = execution.gpuType && ` ${gpuTypeText(execution.gpuType)}`;

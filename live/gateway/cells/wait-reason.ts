@@ -4,10 +4,13 @@ import { gbText } from '../../wire/gpu-memory.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
-/** The scheduler's reason for a wait in words, with what only the kernel's hosts know. */
+/**
+ * Explains a cell's wait in words: the scheduler's reason, plus details from the kernel's hosts.
+ */
 export function waitReason(report: WaitReport, { members }: LiveKernel, hosts: Hosts): string {
   const { cause, shortage } = report;
-  // Without the driver no process gives way, so the scheduler sees only a consequence.
+  // Report a driver failure first. No process can give way without the driver, so the scheduler's
+  // reason would only be a symptom.
   for (const { host } of members.values()) {
     const { driverError, number } = hosts.get(host) ?? {};
     if (driverError !== undefined && (shortage === undefined || shortage.host === number))

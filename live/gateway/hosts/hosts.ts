@@ -90,7 +90,7 @@ export interface LiveHost {
   memory?: HostMemory & { at: number };
   /** the memory of the host's real GPUs, from its latest heartbeat */
   gpuReport?: GpuReport | undefined;
-  /** set while its agent cannot read the GPUs' driver */
+  /** the GPU driver's error, while the host's agent cannot query the driver */
   driverError?: string | undefined;
   /** the operator's label for the host's GPUs in `hostTypes`, such as "large" */
   gpuLabel?: string | undefined;

@@ -77,7 +77,7 @@ export function hostStatus(
   };
 }
 
-/** The fault of a host that cannot read its driver, for the health summary. */
+/** The health summary's entry for a host that cannot query its GPU driver; otherwise empty. */
 export function driverProblem({ id, driverError }: HostStatus): { what: string; advice: string }[] {
   if (driverError === undefined) return [];
   const what = `Host ${id} cannot read its GPU driver: ${driverError}.`;

@@ -103,7 +103,7 @@ export interface Cell {
 
   /** why the cell's executor has asked for GPUs, as a clause */
   gpuReason?: string;
-  /** its user was told that another GPU is free */
+  /** the cell's user was told that another GPU is free */
   knowsOfFreeGpu?: true;
   /** the requesting client, while it is connected */
   link: ClientLink | undefined;

@@ -20,7 +20,7 @@ interface Usage {
   readonly gpus: number;
   memoryMb: number;
   loadPercent: number | undefined;
-  /** the place of a `gres/gpumem` that no GPU can have, as Slurm reports for some GPUs */
+  /** where the input has an impossibly large `gres/gpumem`, which Slurm reports for some GPUs */
   absurdAt?: string;
 }
 
