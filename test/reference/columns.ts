@@ -1,7 +1,7 @@
 import { REASONS, REFUSALS } from '../../core/reasons.ts';
 import { REPORTS, type ReportName, unitOf } from '../../core/record/columns.ts';
 import { columnsInFile, DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
-import { code, page, table } from './markdown.ts';
+import { code, joinEqualRows, page, table } from './markdown.ts';
 
 export function columnsPage(): string {
   return page('CSV columns', [
@@ -10,7 +10,7 @@ export function columnsPage(): string {
       'the unit is given in parentheses.',
     ...(Object.keys(REPORTS) as ReportName[]).flatMap((report) => [
       `## ${report}`,
-      table(['Column', 'Meaning'], rowsOf(report)),
+      table(['Column', 'Meaning'], joinEqualRows(rowsOf(report))),
     ]),
     '## Reason codes',
     'Why a cell started when it did, or never ran.',
@@ -25,7 +25,7 @@ function rowsOf(report: ReportName): string[][] {
   const present = REPORTS[report].map(({ name, meaning }) => {
     const unit = unitOf(name);
     const isInName = unit !== '$' && (unit !== 'share' || name.endsWith('share'));
-    return [code(name), isInName ? meaning : `${meaning} (${unit})`];
+    return [code(name), isInName ? sharedMeaning(meaning) : `${meaning} (${unit})`];
   });
   const deprecated = DEPRECATED_COLUMNS[report].map(({ name, meaning, use }) => [
     code(name),
@@ -33,6 +33,16 @@ function rowsOf(report: ReportName): string[][] {
   ]);
   const rows = [...present, ...deprecated];
   return columnsInFile(report).map(({ name }) => rows.find(([head]) => head === code(name))!);
+}
+
+/** Words a family of columns alike, so that they share a row. Their names tell them apart. */
+function sharedMeaning(meaning: string): string {
+  if (meaning.endsWith(': mean over completed cells'))
+    return 'means over completed cells of the columns of [cells.csv](#cellscsv) that have these names without `_mean`';
+  return meaning.replace(
+    /^(interactivity delay|task completion time), \d\dth percentile$/,
+    '$1, percentiles',
+  );
 }
 
 function codeTable(meanings: Readonly<Record<string, string>>): string {

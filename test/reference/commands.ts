@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Options } from 'yargs';
 import { addAllCommands, GLOBAL_FLAGS } from '../../cli/all-commands.ts';
 import type { OptionTable, Program } from '../../cli/arguments.ts';
@@ -5,6 +6,7 @@ import { DOCKER_FLAGS, GATEWAY_FLAGS, SHARED_FLAGS } from '../../cli/live/settin
 import { RUN_FLAGS } from '../../cli/run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../../cli/trace/flags.ts';
 import { code, page, table } from './markdown.ts';
+import { settingRows } from './site-file.ts';
 
 /** Flags that several commands share. The page lists them once. */
 const SHARED: Readonly<Record<string, OptionTable>> = {
@@ -58,49 +60,121 @@ class Declared {
   }
 }
 
+/** Rows that the manual shows in full, and the words with which other tables refer to them. */
+interface Source {
+  readonly reference: string;
+  readonly rows: readonly Row[];
+}
+
+/** An argument's name and its meaning. */
+type Row = readonly [name: string, meaning: string];
+
+/** A shorter repetition is easier to read than a link. */
+const MIN_REFERRED_WORDS = 12;
+const REQUIRED = ' (required)';
+
 export function commandsPage(): string {
   const program = new Declared('nbos', '');
   addAllCommands(program as unknown as Program);
+  const commands = program.demandCommand().runnable();
+  const sources = settingSources();
+  const tableOf = (rows: readonly Row[], head: string, reference: string): string => {
+    const { own, references } = withoutRepeats(rows, sources);
+    sources.push({ reference, rows: own });
+    return table([head, 'Meaning'], [...own, ...references]);
+  };
+  const groups = Object.entries(SHARED).flatMap(([name, flags]) => [
+    `## ${name} flags`,
+    tableOf(Object.entries(flags).map(flagRow), 'Flag', `as in the ${groupLink(name)} flags`),
+  ]);
+  // Of the commands that share an argument, the one with the most flags explains it.
+  const tables = new Map(
+    commands
+      .toSorted((a, b) => Object.keys(b.flags).length - Object.keys(a.flags).length)
+      .map((each) => [each, tableOf(rowsOf(each), 'Argument', `as for ${commandLink(each)}`)]),
+  );
   return page('Commands', [
     'Every command takes `--help` and the flags below. `nbos completion` prints a completion ' +
       'script for bash or zsh. A kernel is named by its id or a prefix of it, or by its ' +
       "notebook's path or a suffix of it.",
-    flagTable(Object.entries(GLOBAL_FLAGS)),
-    ...program.demandCommand().runnable().flatMap(commandSection),
-    ...Object.entries(SHARED).flatMap(([name, flags]) => [
-      `## ${name} flags`,
-      flagTable(Object.entries(flags)),
-    ]),
+    table(['Flag', 'Meaning'], Object.entries(GLOBAL_FLAGS).map(flagRow)),
+    ...commands.flatMap((each) => [`## ${code(each.usage)}`, summaryOf(each), tables.get(each)!]),
+    ...groups,
   ]);
 }
 
-function commandSection({ usage, summary, flags, positionals }: Declared): string[] {
-  const shared = Object.entries(SHARED).filter(([, group]) =>
+/** The sections of the site file, with each setting under the name of its flag. */
+function settingSources(): Source[] {
+  const settings = settingRows();
+  return ['', 'docker', 'gateway', 'agents'].map((section) => ({
+    reference: `as in the [site file](site-file.md)${section && `, under ${code(section)}`}`,
+    rows: settings
+      .filter(({ path }) => path.slice(0, -1).join('.') === section)
+      .map(({ path, meaning }) => [
+        code(`--${path.at(-1)!.replaceAll(/[A-Z]/g, '-$&').toLowerCase()}`),
+        meaning,
+      ]),
+  }));
+}
+
+/** Replaces the rows that a source already has by one reference to that source. */
+function withoutRepeats(
+  rows: readonly Row[],
+  sources: readonly Source[],
+): { own: readonly Row[]; references: Row[] } {
+  const optional = rows.filter(([, meaning]) => !meaning.endsWith(REQUIRED));
+  const [best] = sources
+    .map(({ reference, rows: known }) => {
+      const repeated = optional.filter((row) => known.some((each) => isDeepStrictEqual(each, row)));
+      return { reference, repeated, words: repeated.flatMap(([, text]) => text.split(' ')).length };
+    })
+    .toSorted((a, b) => b.words - a.words);
+  if (best === undefined || best.words < MIN_REFERRED_WORDS) return { own: rows, references: [] };
+  const others = rows.filter((row) => !best.repeated.includes(row));
+  const { own, references } = withoutRepeats(others, sources);
+  const names = best.repeated.map(([name]) => name).join(', ');
+  return { own, references: [[names, best.reference], ...references] };
+}
+
+function groupsOf({ flags }: Declared): [string, OptionTable][] {
+  return Object.entries(SHARED).filter(([, group]) =>
     Object.entries(group).every(([name, flag]) => flags[name]?.describe === flag.describe),
   );
-  const own = Object.entries(flags).filter(([name]) => !shared.some(([, group]) => name in group));
-  const links = shared.map(([name]) => `[${name.toLowerCase()}](#${name.toLowerCase()}-flags)`);
+}
+
+function groupLink(name: string): string {
+  return `[${name.toLowerCase()}](#${name.toLowerCase()}-flags)`;
+}
+
+function commandLink({ usage }: Declared): string {
+  const anchor = usage.replaceAll(/[^\w -]/g, '').replaceAll(' ', '-');
+  return `[${code(usage.replace(/ [<[].*/, ''))}](#${anchor})`;
+}
+
+function summaryOf(command: Declared): string {
+  const links = groupsOf(command).map(([name]) => groupLink(name));
   const more = links.length === 0 ? '' : ` Also takes the ${links.join(', ')} flags.`;
+  return `${command.summary[0]!.toUpperCase()}${command.summary.slice(1)}.${more}`;
+}
+
+/** The command's arguments, without the flags of its groups. */
+function rowsOf(command: Declared): Row[] {
+  const groups = groupsOf(command);
+  const own = Object.entries(command.flags).filter(
+    ([name]) => !groups.some(([, group]) => name in group),
+  );
   // The usage line names the other positionals well enough.
-  const explained = Object.entries(positionals).filter(
+  const explained = Object.entries(command.positionals).filter(
     ([name]) => !['kernel', 'host', 'name'].includes(name),
   );
   return [
-    `## ${code(usage)}`,
-    `${summary[0]!.toUpperCase()}${summary.slice(1)}.${more}`,
-    table(
-      ['Argument', 'Meaning'],
-      [...explained.map(([name, each]) => [code(name), meaningOf(each)]), ...own.map(flagRow)],
-    ),
+    ...explained.map(([name, each]): Row => [code(name), meaningOf(each)]),
+    ...own.map(flagRow),
   ];
 }
 
-function flagTable(flags: readonly [string, Options][]): string {
-  return table(['Flag', 'Meaning'], flags.map(flagRow));
-}
-
-function flagRow([name, flag]: [string, Options]): string[] {
-  const required = flag.demandOption ? ' (required)' : '';
+function flagRow([name, flag]: [string, Options]): Row {
+  const required = flag.demandOption ? REQUIRED : '';
   return [code(`--${name}`), `${meaningOf(flag)}${required}`];
 }
 

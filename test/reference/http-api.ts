@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { code, page, table } from './markdown.ts';
+import { code, joinEqualRows, page, table } from './markdown.ts';
 import type { DescribedRoute } from './routes.ts';
 
 export function httpPage(routes: readonly DescribedRoute[]): string {
@@ -14,7 +14,10 @@ export function httpPage(routes: readonly DescribedRoute[]): string {
       '[job-types.ts](../../live/api/job-types.ts).',
     ...sections.flatMap((name) => [
       `## ${name}`,
-      table(['Route', 'Meaning'], routes.filter(({ section }) => section === name).map(rowOf)),
+      table(
+        ['Route', 'Meaning'],
+        joinEqualRows(routes.filter(({ section }) => section === name).map(rowOf)),
+      ),
     ]),
   ]);
 }

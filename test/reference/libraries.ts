@@ -40,6 +40,8 @@ export function testedModule(cases: readonly LibraryCase[]): string {
   ].join('\n');
 }
 
+const SET_UP_CALLS = '[set-up calls](saving-rules.md#set-up-calls)';
+
 export function librariesPage(cases: readonly LibraryCase[]): string {
   const title = (each: LibraryCase): string => each.name.slice(each.name.indexOf('/') + 1);
   const rows = testedLibraries(cases).map((library) => {
@@ -49,11 +51,13 @@ export function librariesPage(cases: readonly LibraryCase[]): string {
       .flatMap((each) => each.classes)
       .filter((name) => name.startsWith(`${library}.`))
       .map((name) => code(name.slice(name.lastIndexOf('.') + 1)));
-    const withoutClass = moving.filter((each) => each.classes.length === 0).map(title);
+    const withoutClass = moving
+      .filter((each) => each.classes.length === 0)
+      .map((each) => title(each).replace(/^repeated calls .*/, SET_UP_CALLS));
     const pinning = own.filter((each) => each.pins).map(title);
     const saved = [...new Set(classes)].sort().join(', ');
     const states =
-      withoutClass.join('; ') ||
+      [...new Set(withoutClass)].join('; ') ||
       (saved || moving.length === 0 ? '' : 'its use by other libraries in this table');
     return [code(library), saved, states, pinning.join('; ')];
   });

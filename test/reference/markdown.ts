@@ -11,6 +11,17 @@ export function table(heads: readonly string[], rows: readonly (readonly string[
   return [line(heads), heads.map(() => '---').join('|'), ...rows.map(line)].join('\n');
 }
 
+/** Joins neighbouring rows of a name and a meaning that have the same meaning. */
+export function joinEqualRows(rows: readonly (readonly string[])[]): string[][] {
+  const joined: string[][] = [];
+  for (const [name, meaning] of rows) {
+    const last = joined.at(-1);
+    if (last !== undefined && last[1] === meaning) last[0] += `, ${name}`;
+    else joined.push([name!, meaning!]);
+  }
+  return joined;
+}
+
 export function code(text: string): string {
   return `\`${text}\``;
 }

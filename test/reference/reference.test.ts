@@ -39,7 +39,11 @@ test('every column of every report has a row with its meaning', () => {
   for (const report of Object.keys(REPORTS) as ReportName[]) {
     const section = committed('columns.md').split(`## ${report}\n`)[1]!.split('\n## ')[0]!;
     for (const { name } of columnsInFile(report))
-      assert.match(section, new RegExp(`\\n\`${name}\` \\| \\S`), `${report}: ${name}`);
+      assert.match(
+        section,
+        new RegExp(`\\n[^|\\n]*\`${name}\`[^|\\n]* \\| \\S`),
+        `${report}: ${name}`,
+      );
   }
 });
 

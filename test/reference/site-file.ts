@@ -10,12 +10,13 @@ function jsonSchemaOf(schema: z.ZodType): Record<string, unknown> {
   return rest;
 }
 
-function rowsAt(path: readonly string[]): string[][] {
+/** The settings below `path` that have a description. */
+export function settingRows(path: readonly string[] = []): { path: string[]; meaning: string }[] {
   return Object.entries(membersAt(siteSchema(''), path)).flatMap(([name, member]) => {
     const meaning = jsonSchemaOf(member)['description'];
-    const own = meaning === undefined ? [] : [[code([...path, name].join('.')), String(meaning)]];
+    const own = meaning === undefined ? [] : [{ path: [...path, name], meaning: String(meaning) }];
     const isByName = jsonSchemaOf(member)['propertyNames'] !== undefined;
-    return [...own, ...rowsAt([...path, name, ...(isByName ? ['NAME'] : [])])];
+    return [...own, ...settingRows([...path, name, ...(isByName ? ['NAME'] : [])])];
   });
 }
 
@@ -25,7 +26,10 @@ export function sitePage(): string {
       'the settings below, and any [option](options.md) at its top level. Each setting has ' +
       "a flag of the same name (`--tls-cert` for `tlsCert`), which wins. Relative paths start at the file's directory. " +
       'For an editor, set `$schema` to the path of [site.schema.json](site.schema.json).',
-    table(['Setting', 'Meaning'], rowsAt([])),
+    table(
+      ['Setting', 'Meaning'],
+      settingRows().map(({ path, meaning }) => [code(path.join('.')), meaning]),
+    ),
     '## Defaults by release',
     'A site has the defaults up to [the release that it follows](../upgrading.md#newer-defaults).',
     table(
