@@ -86,10 +86,10 @@ export function candidatesOf(
   const rules = state.memory;
   const use = gpuUseOf(session);
   if (rules.wantsLargest(state, use, cell)) {
-    const mostMb = Math.max(...candidates.map(freeableMb));
+    const mostMb = Math.max(...candidates.map((each) => freeableMb(state, each)));
     // Allow a margin: GPUs of one model differ a little in the memory that the driver and a
     // display use.
-    return candidates.filter((each) => withMarginMb(freeableMb(each)) >= mostMb);
+    return candidates.filter((each) => withMarginMb(freeableMb(state, each)) >= mostMb);
   }
   const largestMb = candidates.reduce((max, each) => Math.max(max, usableMb(each)), 0);
   // The driver never allocates the last of a GPU's free memory, so loading a notebook's variables
@@ -120,10 +120,12 @@ function usableMb(candidate: Candidate): number {
  * The GPU's usable memory, minus the memory of neighbouring processes that can be neither parked
  * nor restarted.
  */
-function freeableMb(candidate: Candidate): number {
+function freeableMb({ sessions }: State, candidate: Candidate): number {
   const { host, gpu, proc } = candidate;
   let mb = usableMb(candidate);
   for (const other of host.processes) {
+    // No process can be restarted while its cell waits for memory, but most can once the cell ends.
+    if (other.isBusy && !sessions[other.session]!.pinned) continue;
     const isStuck = other.state === 'stuck' || !(other.canPark || other.canRestart);
     if (other !== proc && isStuck && isOnGpu(other) && other.cards.includes(gpu))
       mb -= other.keptMb / other.cards.length - (other.cacheMb ?? 0);

@@ -25,7 +25,7 @@ const JOB_EARLY_SHARE = EARLY_SHARE / 2;
 const MAX_SUSPENDED = 2;
 const RANKINGS_PER_SLICE = 8;
 const MIN_PERIOD_MS = 100;
-const MAX_PERIOD_MS = 5_000;
+export const MAX_RANKING_PERIOD_MS = 5_000;
 
 export function setShare(state: State, event: UserShared): void {
   const { user, weight, priority, latelyGpuMillis } = event;
@@ -121,8 +121,8 @@ function urgencyOf({ config, now }: State, execution: Execution, hasCredit: bool
 export function armTurnTimer(state: State): void {
   if (state.turnTimerArmed || state.queue.size === 0 || state.totals.running === 0) return;
   state.turnTimerArmed = true;
-  const wanted = Math.floor(state.config.timeSliceMs / RANKINGS_PER_SLICE) || MAX_PERIOD_MS;
-  const at = state.now + Math.max(MIN_PERIOD_MS, Math.min(MAX_PERIOD_MS, wanted));
+  const wanted = Math.floor(state.config.timeSliceMs / RANKINGS_PER_SLICE) || MAX_RANKING_PERIOD_MS;
+  const at = state.now + Math.max(MIN_PERIOD_MS, Math.min(MAX_RANKING_PERIOD_MS, wanted));
   state.effects.push({ kind: 'set-timer', timer: 'turns', key: 0, at });
 }
 

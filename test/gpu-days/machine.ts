@@ -151,8 +151,12 @@ export class TorchProcess {
     return this.cacheMb - this.#tracebackMb;
   }
 
+  get sizeMb(): number {
+    return CONTEXT_MB + this.reservedMb;
+  }
+
   mbOn(gpu: number): number {
-    return gpu === this.gpu && !this.isParked ? CONTEXT_MB + this.reservedMb : 0;
+    return gpu === this.gpu && !this.isParked ? this.sizeMb : 0;
   }
 
   /** As the helper does it. PyTorch itself leaves a traceback alone. */
@@ -230,7 +234,7 @@ export class TorchProcess {
       this.isWaiting = true;
       const hasRoom = tries < MAX_TRIES && (await this.#hooks.makeRoom?.(askedMb, extraMb));
       this.isWaiting = false;
-      if (!hasRoom) this.#refuse(mb);
+      if (!hasRoom && (extraMb === 0 || this.#machine.freeOn(gpu) < mb)) this.#refuse(mb);
       await this.#hooks.awake?.();
     }
   }

@@ -27,6 +27,12 @@ const REGRESSIONS = Object.values({
   'variables load beside a waiting cell that cannot be parked': 1_200_852,
   'a cell that waits for admission is not planned again when a neighbour ends': 1_200_178,
 });
+/** As `REGRESSIONS`, on days with other libraries. */
+const LIBRARY_REGRESSIONS = Object.values({
+  'a repeat takes a small GPU, because a cell on the large one waits for memory': 421_803_606,
+  'the same, where the host reports the waiting cell as stuck': 421_803_866,
+  'a piece fits after a wait, although the extra memory of a later try does not': 421_803_809,
+});
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;
 
@@ -89,7 +95,7 @@ test('a day that fits as plain processes is left alone, and in any other everybo
   const failures: string[] = [];
   const reached = new Map<string, number>();
   // The seeds that have found faults are extreme days, so they come first and count for no cap.
-  const seeds = [...seedsWith(SEEDS, REGRESSIONS)];
+  const seeds = [...seedsWith(SEEDS, [...REGRESSIONS, ...LIBRARY_REGRESSIONS])];
   for (const seed of [...seeds.slice(SEEDS), ...seeds.slice(0, SEEDS)]) {
     if (seed === seeds[0]) excuses.reset();
     const day = REGRESSIONS.includes(seed) ? randomDay(seed) : withOtherCode(randomDay(seed), seed);

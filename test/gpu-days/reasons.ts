@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert';
 import { MAX_JOBS_PER_GPU } from '../../core/allocation/sweeps.ts';
 import { RETRY_MS, SHORT_QUEUE } from '../../core/cells/retries.ts';
+import { MAX_RANKING_PERIOD_MS } from '../../core/fair-share/ranks.ts';
 import { withMarginMb } from '../../core/gpus/booking.ts';
 import type { Execution } from '../../core/state/execution.ts';
 import type { Cause, Objection, WaitReport } from '../../core/state/plan.ts';
@@ -49,8 +50,9 @@ const GROUNDS: Partial<Record<Cause | Objection, (world: World) => boolean>> = {
   'sweep-full': ({ beside }) => beside.filter(runs).length >= MAX_JOBS_PER_GPU,
   'no-gpus': someoneRuns,
   'under-way': someoneRuns,
+  // A slice ends at the first ranking after its time is over.
   'time-slice': ({ others, timeSliceMs }) =>
-    others.some((each) => runs(each) && each.forMs <= timeSliceMs),
+    others.some((each) => runs(each) && each.forMs <= timeSliceMs + MAX_RANKING_PERIOD_MS),
   'slow-to-park': someoneRuns,
   'equal-use': someoneRuns,
   'more-use': someoneRuns,

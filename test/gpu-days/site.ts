@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert';
 import type { Effect, Execute } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { CellSubmitted, Event } from '../../core/events.ts';
-import { occupiedMb, UNUSABLE_MB } from '../../core/gpus/booking.ts';
+import { occupiedMb, UNUSABLE_MB, withMarginMb } from '../../core/gpus/booking.ts';
 import { agreesWithState } from '../../core/gpus/processes.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { shared } from '../../core/policies/shared.ts';
@@ -194,6 +194,8 @@ export class Site {
       const { session, devices } = kernel;
       const container = this.core.state.sessions[session]!.replicas[0]?.container ?? -1;
       const kept = devices.kept();
+      if (kept !== undefined && kernel.isPinned && !this.core.state.sessions[session]!.pinned)
+        this.post({ kind: 'session-pinned', session, pinned: true });
       if (!agreesWithState(this.core.state, container, kept))
         this.post({ kind: 'cards-kept', container, kept });
       kernel.reportWait();
@@ -253,6 +255,10 @@ export class Kernel {
       refused: (mb) => this.#checkRefusal(mb),
       awake: () => this.#site.until(() => this.phase !== 'suspended'),
     });
+  }
+
+  get isPinned(): boolean {
+    return this.#person.isPinned === true;
   }
 
   get canLeave(): boolean {
@@ -321,7 +327,8 @@ export class Kernel {
       session,
       gpu,
       heldMb: gpu === -1 ? 0 : process.mbOn(gpu),
-      promisedMb: this.#promisedMb,
+      // A parked process that has its turn is about to hold all its memory again.
+      promisedMb: Math.max(this.#promisedMb, process.isParked ? withMarginMb(process.sizeMb) : 0),
       is,
       forMs,
       canLeave,

@@ -72,8 +72,10 @@ static size_t mb_of(size_t bytes) { return (bytes >> 20) + (bytes % (1 << 20) > 
   int result = call;                                                                    \
   if (result == OUT_OF_MEMORY && !(should_ask)) return result;                          \
   for (int tries = 0; result == OUT_OF_MEMORY && tries < MAX_TRIES; tries++) {          \
-    if (!gets_room(mb_of(bytes), extra_mb(tries))) break;                               \
-    result = call;                                                                      \
+    int has_room = gets_room(mb_of(bytes), extra_mb(tries));                            \
+    /* The agent may have refused only the extra memory. */                             \
+    if (has_room || extra_mb(tries) > 0) result = call;                                 \
+    if (!has_room) break;                                                               \
   }                                                                                     \
   if (bytes > 0) failed_bytes = needed_bytes = 0;                                       \
   return result
