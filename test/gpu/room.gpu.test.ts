@@ -91,14 +91,14 @@ onPretend(test, 'a slow return from RAM has a notice', async () => {
   const ann = await lab.notebook(3_000);
   await (await lab.notebook()).printed('%%gpus 1\npass');
   await lab.untilState(ann, 'parked');
-  setMachine({ park_mb_per_s: 300 });
+  setMachine({ park_mb_per_s: 1 });
+  const cell = lab.start(ann, 'tiny.step()');
   try {
-    const cell = lab.start(ann, 'tiny.step()');
     await lab.untilShown(cell, /coming back from RAM/);
-    assert.is((await cell.done)['status'], 'ok');
   } finally {
     setMachine({ park_mb_per_s: 20_000 });
   }
+  assert.is((await cell.done)['status'], 'ok');
 });
 
 onPretend(test, "a cell's script and a job get room too", async () => {

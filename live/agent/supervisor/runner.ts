@@ -45,6 +45,14 @@ export interface SupervisorDependencies extends ProcessDependencies {
 const MAX_LOAD_WAIT_MS = 300_000;
 /** A cell that takes longer to get onto its GPUs is told why. */
 const SLOW_HANDOVER_MS = 5_000;
+/** What a cell's user is told while the cell waits for one of these tasks of its own kernel. */
+const SLOW_TASKS: Partial<Record<Task['to'], string>> = {
+  'prepare-undo': 'the variables are being saved or verified, so that it can be undone',
+  restore: 'its GPU memory is coming back from RAM',
+  park: 'its notebook was being parked for another one, and comes back afterwards',
+  save: 'the variables on its GPU are being saved',
+  'finish-save': 'the variables on its GPU are being saved',
+};
 
 export type GpuParameters = Pick<CellRun, 'devices' | 'cards' | 'budget'>;
 
@@ -136,13 +144,11 @@ export class Supervisor {
 
   /** Why a cell that has been given GPUs is slow to get onto them, for its user; otherwise ''. */
   get slowHandover(): string {
-    const { cell } = this.state;
+    const { cell, task } = this.state;
     if (cell?.phase.is !== 'preparing' || this.#deps.now() - cell.acceptedAt < SLOW_HANDOVER_MS)
       return '';
-    if (this.state.task?.to === 'prepare-undo')
-      return 'the variables are being saved or verified, so that it can be undone';
-    if (this.state.task?.to === 'restore') return 'its GPU memory is coming back from RAM';
-    return this.#deps.devices.awaitsOthers() ? 'idle notebooks are making room on its GPU' : '';
+    const forRoom = this.#deps.devices.awaitsOthers() ? 'other notebooks make room on its GPU' : '';
+    return (task && SLOW_TASKS[task.to]) ?? forRoom;
   }
 
   /** Resolves true if a failed GPU allocation should be tried again. */

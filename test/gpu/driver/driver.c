@@ -389,14 +389,26 @@ static int fails(const char *name) {
   return rand_r(&seed) % 100 < setting(name);
 }
 
+// Reads the speed again for each piece, so that a test can hold a copy up and then let it finish.
+static void sleep_for_copy(size_t bytes) {
+  for (long mb = bytes >> 20; mb > 0;) {
+    long mb_per_s = setting("park_mb_per_s");
+    // A test may be rewriting the setting.
+    if (mb_per_s <= 0) mb_per_s = 1000;
+    long piece_mb = mb < mb_per_s ? mb : mb_per_s;
+    sleep_ms(1000.0 * piece_mb / mb_per_s);
+    mb -= piece_mb;
+  }
+}
+
 // Parking and restoring take the time of one copy of all memory, or the time that is set.
 static void copy_all_memory(void) {
   long mb_per_s = setting("park_mb_per_s");
-  if (mb_per_s > 0) sleep_ms(1000.0 * (mapped_bytes >> 20) / mb_per_s);
+  if (mb_per_s > 0) sleep_for_copy(mapped_bytes);
   for (struct block *block = blocks; block < blocks + block_count; block++) {
     if (block->is_range) continue;
     if (mb_per_s > 0) {
-      sleep_ms(1000.0 * (block->bytes >> 20) / mb_per_s);
+      sleep_for_copy(block->bytes);
       continue;
     }
     char *copy = memcpy(map(block->bytes, PROT_READ | PROT_WRITE), block->content, block->bytes);
