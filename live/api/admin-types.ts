@@ -281,6 +281,8 @@ export interface CellRecord {
   cellId?: string;
   /** why the cell took GPUs or none; absent if that is not known, as after a gateway's restart */
   gpuReason?: string;
+  /** present if `exit()` has ended the cell, which it does only in a cell from `nbos exec` */
+  hasExited?: true;
 }
 
 /** A user's usage of each resource that has a quota (see quotas.ts), and share of the GPUs. */

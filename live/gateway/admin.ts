@@ -612,9 +612,19 @@ function recovered(kernel: LiveKernel, member: Member | undefined): RecoverAnswe
   return { kernel: kernel.id, replica: replicaId(kernel, member), host: member.host };
 }
 
+function hasCalledExit(replyContent: string): boolean {
+  try {
+    return JSON.parse(replyContent)?.nbos_exited === true;
+  } catch {
+    return false;
+  }
+}
+
 function record(cell: Cell, state: CellRecord['state']): CellRecord {
-  const { submit, count } = cell;
+  const { submit, count, decision } = cell;
   const gpuReason = gpuReasonOf(cell);
   const about = { ...sourceOf(submit), ...(gpuReason && { gpuReason }) };
-  return { cell: cell.cell, msgId: submit.msgId, count, state, ...about };
+  const hasExited = decision?.type === 'end' && hasCalledExit(decision.reply.content);
+  const ending = hasExited && { hasExited };
+  return { cell: cell.cell, msgId: submit.msgId, count, state, ...about, ...ending };
 }

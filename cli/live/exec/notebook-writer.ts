@@ -178,9 +178,9 @@ export class NotebookWriter {
             `cell ${place.at + 1} of ${file.name} has changed since it was sent, so its output is not written.`,
           );
       } else if (!isOk) this.#note(`${what} has failed, so it is not added to ${file.name}.`);
-      else if (isOwn && own.hasExited)
+      else if (record.hasExited)
         this.#note(
-          `the cell is not added to ${file.name}, where exit() would end the kernel. ${UNDO_HINT}`,
+          `${what} is not added to ${file.name}, where exit() would end the kernel.${isOwn ? ` ${UNDO_HINT}` : ''}`,
         );
       else {
         const { count } = record;

@@ -296,6 +296,12 @@ check('exit() ends only the cell, and a script that fails fails the command', as
   assert.match(left.stderr, /^NotebookOS: exit\(\) has ended the cell.*\n.*not added.*\n$/);
   assert.match(left.stderr, 'run %undo');
   assert.equal(sourcesIn('exit.ipynb'), []);
+  const gate = gateIn(top);
+  const detached = await run(`${gate.waits}\nexit()`, '--append', '--detach', '--json');
+  gate.open();
+  await works(['logs', 'exit.ipynb', '--id', JSON.parse(detached.stdout).id, '--follow']);
+  await run('pass');
+  assert.equal(sourcesIn('exit.ipynb'), []);
   const failed = await run('x += 2; quit(3); x = 0');
   assert.equal([failed.status, /SystemExit: 3/.test(failed.stderr)], [1, true]);
   await run('%undo');
