@@ -97,6 +97,9 @@ onPretend(test, 'a smaller batch gets the memory of the one that was too large',
   assert.match(await debug(ann), /^38$/m);
   await ann.printed('step(6000)');
   assert.match(await debug(ann), /are gone, because a later cell needed .* layers in step\(\)/);
+  await ann.failure('step(9000)');
+  await ann.printed('alias: object = weights');
+  assert.match(await debug(ann), /are gone, because a later cell needed/);
 });
 
 onPretend(test, 'a neighbour gets the memory of an interrupted cell', async () => {

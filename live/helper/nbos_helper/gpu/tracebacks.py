@@ -35,6 +35,8 @@ POST_MORTEM = re.compile(r'%(debug|tb)\s*($|\n)|^\s*debug\s*$|\.pm\(|post_mortem
 # Functions that only inspect values, and allocate no significant GPU memory.
 LOOKS = frozenset('print display len type repr str size dim numel item keys memory_allocated '
                   'memory_reserved memory_summary mem_get_info'.split())
+COMPUTES = (ast.Assign, ast.AnnAssign, ast.AugAssign, ast.NamedExpr, ast.MatMult, ast.For,
+            ast.While)
 LACKED_MEMORY = re.compile('out.of.memory|OOM|RESOURCE_EXHAUSTED|failed to allocate', re.IGNORECASE)
 SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 FRAME_OF = {types.GeneratorType: 'gi_frame', types.CoroutineType: 'cr_frame',
@@ -100,7 +102,7 @@ def only_looks(code: str) -> bool:
         return False
     return all(getattr(node.func, 'id', getattr(node.func, 'attr', '')) in LOOKS
                for node in nodes if isinstance(node, ast.Call)) and not any(
-        isinstance(node, (ast.Assign, ast.AugAssign, ast.For, ast.While)) for node in nodes)
+        isinstance(node, COMPUTES) for node in nodes)
 
 
 class LastTraceback:
