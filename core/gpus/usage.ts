@@ -1,8 +1,9 @@
 import { gpuSizesOf } from '../config/config.ts';
 import { type Execution, partsOf } from '../state/execution.ts';
-import { devicesIn, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
+import { devicesIn, hasCuda, isOnGpu, isShareable, type TrackedProcess } from '../state/gpu.ts';
 import { devicesOf, type Host, installedGpuMillis, type Lease } from '../state/host.ts';
 import type { State } from '../state/state.ts';
+import { isOffGpu } from './processes.ts';
 
 /**
  * Who is on the GPUs, who is parked and who waits. The status, the pages, the metrics and gpus.csv
@@ -23,6 +24,8 @@ export interface Holding {
   readonly leasedShare?: number;
   /** it can be neither parked nor restarted, so it never gives way */
   readonly isStuck?: true;
+  /** set for a cell that has a share of the GPU but no memory there yet, as during a move */
+  readonly isArriving?: true;
   /** set for a waiting cell whose GPU state is in host memory */
   readonly isParked?: true;
   /**
@@ -159,8 +162,10 @@ function gpusOf(state: State, host: Host, leases: readonly SessionLease[], at: n
   const count = installedGpuMillis(host) / 1000;
   const holders = Array.from({ length: count }, () => new Map<number, Holder>());
   for (const proc of host.processes) {
-    if (!isOnGpu(proc)) continue;
-    const holder = holderOf(state, proc.session, proc, at);
+    const arrives = isArriving(state, proc);
+    if (!isOnGpu(proc) && !arrives) continue;
+    const own = holderOf(state, proc.session, proc, at);
+    const holder: Holder = arrives ? { ...own, isArriving: true } : own;
     for (const gpu of proc.cards) {
       const isHeld = (proc.held & (1 << gpu)) !== 0 && !isShareable(host.gpus[gpu]);
       holders[gpu]?.set(proc.session, isHeld ? { ...holder, leasedShare: 1 } : holder);
@@ -174,7 +179,8 @@ function gpusOf(state: State, host: Host, leases: readonly SessionLease[], at: n
       : Array.from({ length: Math.ceil(gpuMillis / 1000) }, (_, at) => Math.floor(filled) + at);
     filled += gpuMillis / 1000;
     for (const gpu of gpus) {
-      const holder = holders[gpu]?.get(session) ?? holderOf(state, session, undefined, at);
+      const { isArriving: _, ...holder } =
+        holders[gpu]?.get(session) ?? holderOf(state, session, undefined, at);
       holders[gpu]?.set(session, { ...holder, leasedShare: Math.min(1, gpuMillis / 1000) });
     }
   }
@@ -192,6 +198,13 @@ function gpusOf(state: State, host: Host, leases: readonly SessionLease[], at: n
       holders: outsideMb > 0 ? [...own.values(), outside] : [...own.values()],
     };
   });
+}
+
+/** Whether the process has a cell on a shared GPU, and is expected to start CUDA there. */
+function isArriving(state: State, proc: TrackedProcess): boolean {
+  if (proc.claim === undefined || hasCuda(proc)) return false;
+  const cell = state.executions.slots[state.sessions[proc.session]!.active];
+  return cell !== undefined && !isOffGpu(state, cell);
 }
 
 function holderOf(state: State, id: number, proc: TrackedProcess | undefined, at: number): Holder {

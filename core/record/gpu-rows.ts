@@ -41,7 +41,7 @@ export class GpuSamples {
     for (const usage of gpus) {
       const { host, gpu, totalMb, holders } = usage;
       const mb = memoryByState(usage);
-      const running = holders.filter((each) => each.state === 'running');
+      const running = holders.filter((each) => each.state === 'running' && !each.isArriving);
       const parkedMb = sumMb(parked.filter((each) => each.host === host && each.gpu === gpu));
       const memory = [mb.running, mb.idle, mb.waiting, mb.outside, mb.reserved, mb.free, parkedMb];
       const work = [loadOf(state, running), running.length];

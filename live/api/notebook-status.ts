@@ -90,6 +90,8 @@ export interface NotebookStatus {
   slept?: SleepReason;
   /** present while the kernel waits for the host that has its only copy */
   waitsForHost?: true;
+  /** present while the running cell is `suspended` because an allocation waits for GPU memory */
+  waitsForMemory?: true;
   /** host of the process that runs cells; '' when there is none */
   host: string;
   gpus: {

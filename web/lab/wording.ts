@@ -26,11 +26,11 @@ export function toneOf({ state, gpus }: NotebookStatus): 'holds' | 'waits' | 'no
   return gpus.held > 0 ? 'holds' : 'none';
 }
 
-function stateText({ state, waitsForHost, gpus }: NotebookStatus): string {
+function stateText({ state, waitsForHost, waitsForMemory, gpus }: NotebookStatus): string {
   const { held, asked, each, isShared } = gpus;
   if (waitsForHost) return 'Waiting for its host';
   if (state === 'waiting') return asked > 0 ? `Waiting for ${gpusText(asked)}` : 'Waiting';
-  if (state === 'suspended') return 'Suspended';
+  if (state === 'suspended') return waitsForMemory ? 'Waiting for GPU memory' : 'Suspended';
   if (held > 0) return isShared ? 'On a shared GPU' : `Holding ${gpusText(held)}`;
   if (state === 'hibernated') return 'Hibernated';
   if (state === 'starting') return 'Starting';

@@ -83,6 +83,12 @@ export class SuspensionNotices {
     return [since, why, this.#aboutFreeGpu(kernel, execution)].filter(Boolean);
   }
 
+  /** Whether the cell stands still because one of its allocations waits for GPU memory. */
+  waitsForMemory(cell: Cell | undefined): boolean {
+    const execution = cell && executionOf(this.#options.loop, cell);
+    return execution?.turn?.pause !== undefined && isForMemory(execution);
+  }
+
   #aboutFreeGpu({ holds, session }: LiveKernel, execution: Execution): string {
     if (this.#shouldStartAgain(execution)) return FREE_GPU_ADVICE;
     const { core } = this.#options.loop;

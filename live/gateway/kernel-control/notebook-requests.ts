@@ -190,6 +190,7 @@ export class NotebookRequests {
       reason: withoutSender(reason),
       ...(state === 'hibernated' && kernel.life.slept && { slept: kernel.life.slept }),
       ...(kernel.life.awaited !== undefined && { waitsForHost: true }),
+      ...(suspensionNotices.waitsForMemory(kernel.running) && { waitsForMemory: true }),
       host: kernel.front()?.host ?? '',
       gpus: this.#gpus(kernel),
       gpuMemory: gpuMemoryOf(kernel),

@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert';
 import { clusterUsage } from '../../../core/gpus/usage.ts';
 import { shared } from '../../../core/policies/shared.ts';
+import { NOTEBOOK_REPLY, NOTEBOOK_REQUEST } from '../../../live/api/notebook-status.ts';
 import { driverProblem, hostStatus } from '../../../live/gateway/hosts/status.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
@@ -66,6 +67,40 @@ test('is listed with all the memory that it needs', async () => {
   await crowded();
   const { state } = kit.controlPlane.loop.core;
   assert.is(clusterUsage(state, state.now).waiting[0]!.neededMb, 7_000);
+});
+
+test("is shown as waiting for memory in JupyterLab's toolbar", async () => {
+  const { client } = await crowded();
+  const asked = client.ask(NOTEBOOK_REQUEST, {}, {}, 'control');
+  assert.is((await client.reply(asked, NOTEBOOK_REPLY))['waitsForMemory'], true);
+});
+
+test('is told "started after" once, although its host first hands it back for a GPU', async () => {
+  const { ann, bob } = await crowded();
+  const cy = await create(kit);
+  const client = new Client(cy).attach(kit.controlPlane, cy);
+  const { drains, hosts } = kit.controlPlane;
+  await pause(5_000);
+  drains.begin(hosts.get('h1')!);
+  const cell = client.run('%%gpus 1\nprint 1', { cellId: 'a' });
+  await pause(10_000);
+  drains.end(hosts.get('h1')!);
+  await pause(10_000);
+  kit.agents.end(ann);
+  await kit.controlPlane.kernels.interrupt(bob);
+  await client.reply(cell);
+  assert.is(texts(client).filter((each) => each.includes('started after')).length, 1);
+});
+
+test('a cell is listed on its GPU before it has memory there', async () => {
+  kit = startKit(OPTIONS);
+  kit.agents.installGpus({ sizesMb: { h1: [8_000] }, parkableMb: 0, drawModelMb: () => 3_000 });
+  const id = await create(kit);
+  new Client(id).attach(kit.controlPlane, id).run(`${USES_GPU}hang`);
+  const { state } = kit.controlPlane.loop.core;
+  await until(() => state.hosts[0]!.processes[0]?.claim !== undefined, 'it has a share');
+  const [holder] = clusterUsage(state, state.now).gpus[0]!.holders;
+  assert.equal([holder?.state, holder?.memoryMb], ['running', 0]);
 });
 
 test("is told of a driver that its host cannot read, as are the host's status and the summary", async () => {
