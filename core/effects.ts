@@ -173,7 +173,7 @@ export interface ParkExecution {
 }
 /**
  * Resumes a paused cell on the GPUs that it had before. The answer is the event
- * `execution-resumed`, unless the cell ends first.
+ * `execution-resumed` or `resumption-refused`, unless the cell ends first.
  */
 export interface ResumeExecution {
   kind: 'resume-execution';

@@ -55,6 +55,7 @@ export type Event =
   | ExecutionParked
   | SuspensionRefused
   | ExecutionResumed
+  | ResumptionRefused
   | MemoryAwaited
   | CellInterrupted
   | CellPrompted
@@ -587,6 +588,16 @@ export interface ExecutionResumed {
   execution: number;
   ticket: number;
   cards?: GpuWork | undefined;
+}
+/**
+ * A suspended cell cannot resume on its shared GPU, because a neighbour has grown since the plan
+ * was made. The cell is still parked, and returns to the queue.
+ */
+export interface ResumptionRefused {
+  kind: 'resumption-refused';
+  at: number;
+  execution: number;
+  ticket: number;
 }
 /**
  * An allocation of a cell on a shared GPU has failed, and idle neighbours cannot free enough. The

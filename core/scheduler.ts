@@ -5,7 +5,14 @@ import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells
 import { exhausted, failed, released, replied, suspended, yielded } from './cells/outcomes.ts';
 import { setQuota } from './cells/quota.ts';
 import { cancel, submit } from './cells/submit.ts';
-import { awaitMemory, hurry, parked, resumed, suspensionRefused } from './cells/suspension.ts';
+import {
+  awaitMemory,
+  hurry,
+  parked,
+  resumed,
+  resumptionRefused,
+  suspensionRefused,
+} from './cells/suspension.ts';
 import type { Config } from './config/options.ts';
 import type { Effect } from './effects.ts';
 import { NbosError } from './errors.ts';
@@ -161,6 +168,7 @@ const HANDLERS: Handlers = {
   'execution-parked': (state, event) => parked(state, event),
   'suspension-refused': (state, event) => suspensionRefused(state, event),
   'execution-resumed': (state, event) => resumed(state, event),
+  'resumption-refused': (state, event) => resumptionRefused(state, event),
   'cell-interrupted': (state, { session }) => hurry(state, session),
   'memory-awaited': (state, event) => awaitMemory(state, event),
   'cell-prompted': (state, event) => setPrompt(state, event),

@@ -3,6 +3,7 @@ import type {
   ExecutionParked,
   ExecutionResumed,
   MemoryAwaited,
+  ResumptionRefused,
   SuspensionRefused,
 } from '../events.ts';
 import { noteKept } from '../gpus/processes.ts';
@@ -244,6 +245,24 @@ export function resumed(state: State, event: ExecutionResumed): void {
   turn.pause = undefined;
   state.totals.parkings += event.cards?.parkings ?? 0;
   state.totals.restarts += event.cards?.restarts ?? 0;
+}
+
+/**
+ * Queues a cell again that its host could not resume. If the cell kept its booking, a neighbour
+ * that cannot be parked could wait for that memory while the cell waits for the neighbour's.
+ */
+export function resumptionRefused(state: State, event: ResumptionRefused): void {
+  const execution = asked(state, event, 'running');
+  if (execution === undefined) return;
+  const turn = execution.turn!;
+  const devices = devicesOf(execution);
+  giveBack(state, execution);
+  // The cell's suspension goes on, so it is not counted twice.
+  execution.suspensions--;
+  awaitTurn(state, execution, devices, execution.reason);
+  if (turn.interrupt === 'served') turn.interrupt = 'waits-again';
+  const proc = processIn(state.hosts[execution.ranOn]!, execution.container);
+  if (proc?.state === 'resident') proc.state = 'parked';
 }
 
 /** Handles an interrupt: a suspended cell must resume before it can stop, so make it urgent. */

@@ -196,6 +196,8 @@ export interface ResumeAnswer {
    * Whether the cell runs again. False if it has ended, or was asked to suspend again meanwhile.
    */
   isResumed: boolean;
+  /** Neighbours keep the memory that the cell needs on its shared GPU, so it stays suspended. */
+  lacksRoom?: true;
   cards?: GpuWork | undefined;
 }
 

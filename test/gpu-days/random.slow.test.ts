@@ -32,6 +32,7 @@ const LIBRARY_REGRESSIONS = Object.values({
   'a repeat takes a small GPU, because a cell on the large one waits for memory': 421_803_606,
   'the same, where the host reports the waiting cell as stuck': 421_803_866,
   'a piece fits after a wait, although the extra memory of a later try does not': 421_803_809,
+  'a cell that cannot be parked grows into the room of one that is resuming': 500_100_272,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pino } from 'pino';
 import * as assert from 'uvu/assert';
-import type { Effect, Execute } from '../../core/effects.ts';
+import type { Effect, Execute, ResumeExecution } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { CellSubmitted, Event } from '../../core/events.ts';
 import { occupiedMb, UNUSABLE_MB, withMarginMb } from '../../core/gpus/booking.ts';
@@ -225,6 +225,7 @@ export class Kernel {
   #bookedMb = new Map<string, number>();
   /** The latest allocation that failed for good: on which GPU, and the size that it would have made. */
   #refusal = { gpu: -1, needMb: 0, isNearMiss: false, stuckMb: [0], waitingMb: 0 };
+  #resuming: { order: ResumeExecution; until: number } | undefined;
   #isInCell = false;
   #promisedMb = 0;
   #latest: Pick<Truth, 'is'> & { since: number } = { is: 'idle', since: 0 };
@@ -582,13 +583,26 @@ export class Kernel {
       this.#promisedMb = claim?.needMb ?? 0;
       this.#latest = { is: 'running', since: performance.now() };
       if (this.phase !== 'suspended') devices.endWait(claim);
-      else if (devices.reclaim(this.#cell, claim) === undefined) return false;
+      else if (devices.reclaim(this.#cell, claim) === undefined) return this.#handsBack(order);
       else if (!(await this.#enter())) {
         devices.suspend(this.#cell, process.reservedMb);
-        return false;
+        return this.#handsBack(order);
       }
       site.post({ kind: 'execution-resumed', execution: order.execution, ticket: order.ticket });
     }
+    return true;
+  }
+
+  /** Gives up a resumption that has found no room for a while, as the supervisor does. */
+  #handsBack(order: ResumeExecution): boolean {
+    const now = performance.now();
+    if (this.#resuming?.order !== order || this.devices.awaitsOthers())
+      this.#resuming = { order, until: now + YIELD_MS };
+    if (now < this.#resuming.until) return false;
+    this.#note('hand-back');
+    this.devices.withdraw();
+    const { execution, ticket } = order;
+    this.#site.post({ kind: 'resumption-refused', execution, ticket });
     return true;
   }
 

@@ -173,17 +173,41 @@ function suspend(context: Context, cell: Cell, usedMb: number | undefined): void
  * suspension has been requested meanwhile.
  */
 function reclaim(context: Context, cell: Cell, phase: Suspended): void {
-  const { ledger, hasDevices, now } = context;
+  const { hasDevices, now } = context;
   const isObsolete = cell.requests[0]!.to === 'resume-alone' && !isAlone(context);
   if (isObsolete || cell.requests.some(({ to }) => to === 'suspend')) {
-    ledger.withdraw();
-    answer(context, cell, { isResumed: false });
+    stopReclaiming(context, cell, phase, { isResumed: false });
+    return;
+  }
+  if (updateRoomWait(context, cell, phase) === 'over') {
+    stopReclaiming(context, cell, phase, { isResumed: false, lacksRoom: true });
     return;
   }
   const gpus = now < phase.retryAt ? undefined : reclaimLease(context, cell);
   if (gpus === undefined) return;
   if (hasDevices) perform(context, { to: 'open', cell, gpus });
   else resume(context, cell);
+}
+
+function stopReclaiming(context: Context, cell: Cell, phase: Suspended, why: ResumeAnswer): void {
+  context.ledger.withdraw();
+  phase.roomWait = undefined;
+  answer(context, cell, why);
+}
+
+/**
+ * Limits the wait for room on a shared GPU as for a cell that starts: the wait is short, unless
+ * neighbours are giving way. After that, the scheduler must plan again.
+ */
+function updateRoomWait(context: Context, cell: Cell, phase: Suspended): 'goes-on' | 'over' {
+  const { ledger, limits, now } = context;
+  const request = cell.requests[0]!;
+  if (request.to !== 'resume' || request.claim === undefined) return 'goes-on';
+  phase.roomWait ??= { since: now, giveUpAt: now + limits.devicesMs };
+  const wait = phase.roomWait;
+  if (ledger.awaitsOthers())
+    wait.giveUpAt = Math.min(now + limits.devicesMs, wait.since + limits.gpuGiveWayMs);
+  return now < wait.giveUpAt ? 'goes-on' : 'over';
 }
 
 function resume(context: Context, cell: Cell): void {

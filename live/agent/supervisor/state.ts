@@ -134,6 +134,8 @@ export interface Suspended {
   readonly is: 'suspended';
   readonly answer: SuspendAnswer;
   retryAt: number;
+  /** When the current request to resume began to wait for room, and when it stops waiting. */
+  roomWait?: { readonly since: number; giveUpAt: number } | undefined;
 }
 
 /**

@@ -142,9 +142,9 @@ export class Suspensions {
       kernel,
       cell,
       { t: 'resume-cell', ...(claim && { claim }) },
-      ({ isResumed, cards }) => {
-        if (isResumed)
-          this.#options.loop.post({ kind: 'execution-resumed', execution, ticket, cards });
+      ({ isResumed, lacksRoom, cards }) => {
+        if (isResumed) loop.post({ kind: 'execution-resumed', execution, ticket, cards });
+        else if (lacksRoom) loop.post({ kind: 'resumption-refused', execution, ticket });
         return isResumed;
       },
     );

@@ -146,6 +146,25 @@ for (const policy of [fair, notebookos])
     assert.is((await client.reply(training))['status'], 'ok');
   });
 
+test('returns to the queue if its host finds no room, and counts as suspended once', async () => {
+  const { long, quick, training } = await suspended();
+  const { loop } = kit.controlPlane;
+  const kinds: string[] = [];
+  const post = loop.post.bind(loop);
+  loop.post = (event) => {
+    kinds.push(event.kind);
+    if (event.kind === 'resumption-refused') kit.agents.lacksRoom = false;
+    post(event);
+  };
+  kit.agents.lacksRoom = true;
+  kit.agents.end(quick.id);
+  await until(() => !long.run()!.isSuspended, 'it goes on');
+  await pause(2_000);
+  loop.core.check();
+  assert.ok(kinds.includes('resumption-refused'));
+  assert.match(lines(long.client, training).at(-1)!, 'was suspended once');
+});
+
 test('goes on on a host that is being drained', async () => {
   const { long, quick } = await suspended();
   kit.controlPlane.drains.begin(kit.controlPlane.hosts.get('h1')!);

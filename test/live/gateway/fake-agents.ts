@@ -85,6 +85,8 @@ export class FakeAgents {
   /** as agents of the last release, they do not check the store's copy */
   isOld = false;
   beforeYield: (() => void) | undefined;
+  /** While this is set, hosts find no room to resume a cell. */
+  lacksRoom = false;
   /** ms that a save takes */
   saveMs = 1;
   /** outputs that are lost on their way, once each */
@@ -438,6 +440,7 @@ export class FakeAgents {
       case 'resume-cell': {
         const run = this.groups.get(request.kernel)?.run;
         if (run?.start.attempt !== request.attempt) return { isResumed: false };
+        if (run.isSuspended && this.lacksRoom) return { isResumed: false, lacksRoom: true };
         if (run.isSuspended)
           run.suspendedMs = (run.suspendedMs ?? 0) + Date.now() - run.suspendedAt!;
         run.isSuspended = false;

@@ -35,6 +35,22 @@ test('a suspended cell stands still until its own GPUs are free', async () => {
   await world.close();
 });
 
+test('a cell that finds no room on its shared GPU is handed back, and resumes later', async () => {
+  const { world, host, replica, cards } = await suspended();
+  const claim = { needMb: 2_000, spareMb: 0 };
+  cards.areFree = false;
+  const refused = replica.resume(1, claim);
+  await world.run(30_000);
+  cards.areFree = true;
+  await world.run(1_000);
+  assert.equal(await refused, { isResumed: false, lacksRoom: true });
+  assert.ok(host.python!.paused);
+  const resumed = replica.resume(1, claim);
+  await world.run(10_000, () => decisionOf(world, 0) !== undefined);
+  assert.equal([(await resumed).isResumed, decisionOf(world, 0)?.type], [true, 'end']);
+  await world.close();
+});
+
 test('a request about another attempt changes nothing', async () => {
   const { world, host, replica } = await suspended();
   assert.equal(
