@@ -33,27 +33,37 @@ export function waitingSince({ now }: State, cell: Execution): number {
 export function evictionAt(
   state: State,
   cell: Execution,
-  { host, gpu, proc }: Candidate,
+  place: Candidate,
   { steps }: Handover<TrackedProcess>,
 ): number {
+  const { host, proc } = place;
   let at = state.now;
   for (const { kind, of } of steps) {
     if ((kind !== 'park' && kind !== 'end') || of.session === cell.session) continue;
     const costMs = kind === 'park' ? swapMs(state, of) : reloadMs(state, of);
     const contention = kind === 'end' ? contentionOn(state, host) : 1;
     const patienceMs = contention * TURN_SWAPS * costMs;
-    const isSpared =
-      kind === 'end' &&
-      (!hasCuda(proc) ||
-        cellsOn(state, host, gpu).some((each) => expectedMs(state, each) < patienceMs));
+    let sparedUntil = -Infinity;
+    if (kind === 'end')
+      sparedUntil = hasCuda(proc) ? shortCellsUntil(state, place, patienceMs) : Infinity;
     const since =
-      isSpared && !hasCuda(proc) ? inLineSince(state, cell, host) : waitingSince(state, cell);
-    const idleAt = isSpared
-      ? unusedAt(state, of, contention)
-      : state.sessions[of.session]!.lastActiveAt + QUEUED_MS + (of.isBusy ? costMs : 0);
+      sparedUntil === Infinity ? inLineSince(state, cell, host) : waitingSince(state, cell);
+    const idleAt =
+      sparedUntil > state.now
+        ? Math.min(sparedUntil, unusedAt(state, of, contention))
+        : state.sessions[of.session]!.lastActiveAt + QUEUED_MS + (of.isBusy ? costMs : 0);
     at = Math.max(at, Math.round(Math.min(idleAt, since + patienceMs)));
   }
   return at;
+}
+
+/**
+ * Until when some cell on the GPU is still expected to end within `withinMs`. A suspended cell
+ * counts too, even for its own turn: ending a notebook in use costs more than a short cell gains.
+ */
+function shortCellsUntil(state: State, { host, gpu }: Candidate, withinMs: number): number {
+  const short = cellsOn(state, host, gpu).filter((each) => expectedMs(state, each) < withinMs);
+  return Math.max(...short.map(({ executedAt }) => Math.ceil(executedAt + withinMs)));
 }
 
 /**
@@ -75,6 +85,10 @@ export function overflowAt(
   if (crowd === undefined) return undefined;
   const ownMb = sizeMb(state, proc, crowd.typical);
   if (withMarginMb(ownMb) <= crowd.freeMb || ownMb <= crowd.spareMb) return undefined;
+  // A notebook that fills a GPU has no margin there, but pushes nobody out of an empty one.
+  const { memoryMb, outsideMb } = host.gpus[candidate.gpu]!;
+  const isEmpty = uncommittedMb({ host, gpu: candidate.gpu }) >= memoryMb - outsideMb;
+  if (isEmpty && ownMb <= memoryMb - outsideMb) return undefined;
   const since = inLineSince(state, cell, host);
   return Math.min(Math.round(since + crowd.turnMs), crowd.thinsAt);
 }

@@ -33,11 +33,11 @@ export function stillWaits(state: State, { wait }: Execution, host: Host, freed:
 }
 
 /**
- * Whether a wait with this cause can end through a change on another GPU of the host. Admission
- * control and the delay before evicting an idle notebook both depend on the whole host.
+ * Admission control and the patience for an idle neighbour depend on the whole host, not on one
+ * GPU. A reservation is reported before either, and so may hide them.
  */
 function dependsOnOtherGpus(cause: Cause): boolean {
-  return cause === 'crowded' || cause === 'just-used';
+  return cause === 'crowded' || cause === 'just-used' || cause === 'reserved';
 }
 
 /** Whether the time `at` has come. If not, the session's waiting cell is planned again by then. */

@@ -33,6 +33,8 @@ const LIBRARY_REGRESSIONS = Object.values({
   'the same, where the host reports the waiting cell as stuck': 421_803_866,
   'a piece fits after a wait, although the extra memory of a later try does not': 421_803_809,
   'a cell that cannot be parked grows into the room of one that is resuming': 500_100_272,
+  'a cell stops counting as short while an idle neighbour is spared for it': 600_101_588,
+  'a notebook that fills a GPU waits for admission beside an empty one': 600_100_452,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;

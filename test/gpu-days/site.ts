@@ -131,6 +131,7 @@ export class Site {
   #perform(effect: Effect): void {
     if (effect.kind === 'execute' || effect.kind === 'resume-execution')
       this.log(`${effect.kind} ${effect.session} with ${effect.cards?.claim?.needMb} MB`);
+    if (effect.kind === 'execute') this.kernels[effect.session]!.noteChoiceOfGpu();
     if (effect.kind === 'set-timer')
       setTimeout(
         () => this.post({ kind: 'timer', timer: effect.timer, key: effect.key }),
@@ -226,6 +227,7 @@ export class Kernel {
   /** The latest allocation that failed for good: on which GPU, and the size that it would have made. */
   #refusal = { gpu: -1, needMb: 0, isNearMiss: false, stuckMb: [0], waitingMb: 0 };
   #resuming: { order: ResumeExecution; until: number } | undefined;
+  #stuckAtChoiceMb: readonly number[] = [];
   #isInCell = false;
   #promisedMb = 0;
   #latest: Pick<Truth, 'is'> & { since: number } = { is: 'idle', since: 0 };
@@ -277,6 +279,7 @@ export class Kernel {
   /** Fails if the process is promised memory that no idle neighbour has, or is not told of some. */
   async #checkedIdleMb(): Promise<number> {
     if (!this.asksForRoom) return 0;
+    const endedCells = this.#site.kernels.map((each) => each.#endedCell);
     const { idleMb } = await this.devices.neighbours();
     if (this.phase !== 'running') return 0;
     const others = this.#site.kernels.filter((each) => each !== this && each.phase !== 'closed');
@@ -286,7 +289,8 @@ export class Kernel {
     const trueMb = idle.reduce((sum, each) => sum + givenMb(each), 0);
     const told = `${this.session} was told of ${idleMb} MB, and idle neighbours have ${trueMb}`;
     assert.ok(idleMb <= trueMb, told);
-    if (others.every((each) => each.#cell === each.#endedCell)) assert.is(idleMb, trueMb, told);
+    if (others.every((each) => each.#cell === endedCells[each.session]))
+      assert.is(idleMb, trueMb, told);
     if (idleMb > 0) this.#site.counted.push('available');
     return idleMb;
   }
@@ -334,6 +338,22 @@ export class Kernel {
       forMs,
       canLeave,
     };
+  }
+
+  /** By GPU: the memory of neighbours that can be neither parked nor restarted. */
+  #stuckMb(): number[] {
+    const { machine, kernels } = this.#site;
+    const stuck = kernels.filter(
+      (each) => each !== this && each.phase !== 'closed' && !each.canLeave,
+    );
+    return machine.memoryMb.map((_, gpu) =>
+      stuck.reduce((sum, each) => sum + each.process.mbOn(gpu), 0),
+    );
+  }
+
+  /** The scheduler cannot know that a stuck neighbour is about to be closed. */
+  noteChoiceOfGpu(): void {
+    this.#stuckAtChoiceMb = this.#stuckMb();
   }
 
   /** Whether the manual allows that this kernel's repeated cell has failed again. */
@@ -641,8 +661,8 @@ export class Kernel {
     const needMb = this.process.mbOn(this.#gpu) + mb;
     const isNearMiss =
       !this.asksForRoom && mb <= machine.shownFreeOn(this.#gpu) + this.#unforeseenMb();
-    const stuckMb = machine.memoryMb.map((_, gpu) =>
-      others.reduce((sum, each) => sum + (each.canLeave ? 0 : each.process.mbOn(gpu)), 0),
+    const stuckMb = this.#stuckMb().map((mb, gpu) =>
+      gpu === this.#gpu ? mb : Math.max(mb, this.#stuckAtChoiceMb[gpu] ?? 0),
     );
     const waiting = others.filter(
       (each) => each.canLeave && !each.survivesParking && each.process.isWaiting,
