@@ -322,7 +322,8 @@ export class ControlPlane {
     const recovery = new Recovery({ ...parts, onNotice, homes: new Homes(files?.homes, log) });
     this.recovery = recovery;
     this.recover = new RecoverKernel({ ...parts, recovery });
-    this.#notices = new Notices({ ...parts, recovery, cellLimits: this.#cellLimits });
+    const cellLimits = this.#cellLimits;
+    this.#notices = new Notices({ ...parts, recovery, cellLimits, notices: this.waiting });
     this.kernels = new Kernels({
       ...parts,
       recovered: recovery.done,

@@ -6,6 +6,7 @@ import type { Cells } from './cells/cells.ts';
 import type { Prompts } from './cells/prompts.ts';
 import type { Reconciler } from './cells/reconcile.ts';
 import { takeUserLoads, type UserLoadParts } from './cells/user-loads.ts';
+import type { WaitNotices } from './cells/wait-notices.ts';
 import type { Delivery } from './delivery/delivery.ts';
 import type { Hosts } from './hosts/hosts.ts';
 import type { Pools } from './hosts/prewarm-pools.ts';
@@ -24,6 +25,7 @@ export interface NoticesOptions extends Uses<'loop'>, UserLoadParts {
   delivery: Delivery;
   router: Router;
   prompts: Prompts;
+  notices: WaitNotices;
   pools: Pools;
   reconciler: Reconciler;
   recovery: Recovery;
@@ -113,6 +115,7 @@ export class Notices {
     if (notice.t === 'output') {
       cellLimits.output(kernel, sizeOf(message));
       delivery.output(kernel, notice, message);
+      this.#options.notices.endWait(kernel);
     } else router.fromKernel(kernel, notice.member, notice.channel, message);
     this.#options.prompts.observe(kernel, message);
   }

@@ -108,15 +108,22 @@ export class WaitNotices {
         this.#sayCutOff(kernel, running);
       else if (this.#said.get(first)?.kind === 'cut-off')
         this.#send(kernel, first, backText(kernel));
+      else if (running?.inputShown) this.endWait(kernel);
       else if (running === undefined || loadingOf(kernel) !== '') this.#say(kernel, first);
-      // Wait for `inputShown`: until its code begins, a cell that has GPUs may still be waiting for
-      // memory on them.
-      else if (this.#said.get(running)?.kind === 'waiting' && running.inputShown)
-        this.#sayStarted(kernel, running);
     }
     if (this.#kernels.size > 0) return;
     clearInterval(this.#timer);
     this.#timer = undefined;
+  }
+
+  /**
+   * Replaces the wait notice once the cell's code has begun. Until then, a cell that has GPUs may
+   * still be waiting for memory on them. Call after each output, so that this precedes the results.
+   */
+  endWait(kernel: LiveKernel): void {
+    const { running } = kernel;
+    if (running?.inputShown && this.#said.get(running)?.kind === 'waiting')
+      this.#sayStarted(kernel, running);
   }
 
   #say(kernel: LiveKernel, cell: Cell): void {

@@ -195,7 +195,7 @@ live("a restart of Docker keeps a running cell's progress and a finished cell's 
   await machines.boot(first, 'node1');
   await until(`${IN_GATEWAY} hosts`, /h1 +up/);
   const progress = await cell('running', 'steps, int(model.sum())', WITH_NOTES);
-  assert.match(progress, /its server was stopped.*\n\(7, 25000000\)$/s);
+  assert.match(progress, /its server was stopped.*\n\(7, 25000000\)$/s, progress);
   assert.is(await cell('finished', 'int(data.sum())'), '125000000');
   await sh(`${IN_GATEWAY} shutdown --delete server:finished.ipynb`);
 });

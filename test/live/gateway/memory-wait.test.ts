@@ -75,7 +75,7 @@ test("is shown as waiting for memory in JupyterLab's toolbar", async () => {
   assert.is((await client.reply(asked, NOTEBOOK_REPLY))['waitsForMemory'], true);
 });
 
-test('is told "started after" once, although its host first hands it back for a GPU', async () => {
+test('is told "started after" once and before its output, although its host hands it back', async () => {
   const { ann, bob } = await crowded();
   const cy = await create(kit);
   const client = new Client(cy).attach(kit.controlPlane, cy);
@@ -89,7 +89,11 @@ test('is told "started after" once, although its host first hands it back for a 
   kit.agents.end(ann);
   await kit.controlPlane.kernels.interrupt(bob);
   await client.reply(cell);
-  assert.is(texts(client).filter((each) => each.includes('started after')).length, 1);
+  const said = texts(client).filter((each) => /started after|"stdout"/.test(each));
+  assert.equal(
+    said.map((each) => each.includes('started after')),
+    [true, false],
+  );
 });
 
 test('a cell is listed on its GPU before it has memory there', async () => {
