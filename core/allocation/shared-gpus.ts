@@ -12,6 +12,7 @@ import {
   isPlaceOf,
   longCellsOn,
   mayMigrate,
+  suspendedOn,
 } from './candidates.ts';
 import {
   busyMs,
@@ -38,7 +39,7 @@ export function planSharedGpu(
     ? plainOffers(state, cell, candidates)
     : offersFor(state, cell, candidates);
   const ready = offers.filter(({ readyAt }) => readyAt <= state.now);
-  if (ready.length === 0) return waitAmong(state, cell, offers);
+  if (ready.length === 0) return waitAmong(state, cell, offers, candidates);
   const hasNoChoice = ready.length === 1 && hasBuiltInChoice(state);
   if (isPlain || cell.state === 'suspended' || hasNoChoice) return ready[0]!.plan!;
   const offer = policyChoice(state, cell, ready);
@@ -49,13 +50,22 @@ export function planSharedGpu(
  * Builds the `Wait` of a cell that cannot start on any offered GPU yet. The reported cause comes
  * from the most promising GPU.
  */
-function waitAmong(state: State, cell: Execution, offers: readonly Offer[]): Wait {
+function waitAmong(
+  state: State,
+  cell: Execution,
+  offers: readonly Offer[],
+  candidates: readonly Candidate[],
+): Wait {
   const first = minBy(offers, ({ readyAt }) => [readyAt])!;
   const timer =
     first.readyAt === Infinity ? undefined : { host: first.candidate.host.id, at: first.readyAt };
   let gpus = 0;
   for (const { candidate, cause } of offers)
     if (cause !== 'before-move' && isAdmitted(state, cell, candidate)) gpus |= 1 << candidate.gpu;
+  // A GPU that was left out for its suspended cells becomes a choice once they have resumed.
+  if (state.config.gpuSharing === 'managed')
+    for (const { host, gpu, isMove } of candidates)
+      if (isMove && suspendedOn(state, host, gpu) > 0) gpus |= 1 << gpu;
   const { cause, candidate } = minBy(
     offers,
     ({ candidate: { isMove, host, gpu, proc }, readyAt, cause }) => [

@@ -12,6 +12,7 @@ import type {
 import { noteProcess, restartLastExecutor } from '../gpus/processes.ts';
 import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
 import { observeEnd } from '../sharing/reports.ts';
+import { isDueElseWake } from '../sharing/review.ts';
 import { type Execution, STEP, stoodStillMs } from '../state/execution.ts';
 import { devicesOf } from '../state/host.ts';
 import { markCell } from '../state/marks.ts';
@@ -22,6 +23,8 @@ import { explainSlowdown } from './explain.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
 import { equalNext, startSuccessor } from './successor.ts';
 import { awaitGpusInRun } from './suspension.ts';
+
+const RETRY_AFTER_YIELD_MS = 1_000;
 
 /**
  * Handles the ways in which a cell's run ends: the cell completes, is suspended or fails, or its
@@ -180,6 +183,10 @@ export function yielded(state: State, event: ExecutionYielded): void {
     execution.state = 'new';
     markCell(state, execution.slot);
   } else {
+    // The neighbour that was in the way may have gone just before this answer arrived, and then no
+    // event would wake the cell. Look only once, because each further refusal costs an attempt.
+    if (state.sharesGpus && execution.attempt === 1)
+      isDueElseWake(state, host, state.now + RETRY_AFTER_YIELD_MS);
     // No other replica can run the cell, so this attempt has failed.
     retry(state, execution);
   }

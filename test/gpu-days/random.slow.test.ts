@@ -35,6 +35,8 @@ const LIBRARY_REGRESSIONS = Object.values({
   'a cell that cannot be parked grows into the room of one that is resuming': 500_100_272,
   'a cell stops counting as short while an idle neighbour is spared for it': 600_101_588,
   'a notebook that fills a GPU waits for admission beside an empty one': 600_100_452,
+  'a GPU that was left out for its suspended cell gets room': 800_100_310,
+  "a neighbour closes just before the host's refusal arrives": 800_102_070,
 });
 /** The second run of a cell gets a turn on a whole GPU. */
 const MAX_RUNS = 2;

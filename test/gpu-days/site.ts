@@ -362,12 +362,15 @@ export class Kernel {
     const { gpu, needMb, stuckMb } = this.#refusal;
     const reachable = this.#person.isPinned ? [gpu] : [...machine.memoryMb.keys()];
     const isTooSmall = needMb > machine.usableOn(gpu);
+    const freeableMb = (id: number): number => machine.usableOn(id) - stuckMb[id]!;
+    // GPUs that differ by less than the margin count as equally large.
+    const isNoBetter = (id: number): boolean =>
+      needMb > freeableMb(id) || (id !== gpu && freeableMb(id) <= withMarginMb(freeableMb(gpu)));
     return excuses.applies({
       'a repeat of a pinned notebook fails on a GPU that is too small for it':
         this.#person.isPinned === true && this.process.gpu === gpu && isTooSmall,
       'a repeat fails beside a stuck notebook, and no GPU that it can reach has room':
-        stuckMb.some(Boolean) &&
-        reachable.every((id) => needMb + stuckMb[id]! > machine.usableOn(id)),
+        stuckMb.some(Boolean) && reachable.every(isNoBetter),
     });
   }
 
