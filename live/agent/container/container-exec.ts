@@ -31,9 +31,46 @@ export async function runInContainer(
   return output;
 }
 
+/** A Python program that reads a command line from stdin, and replaces itself with that command. */
+const LAUNCHER = `import json, os, sys
+line = sys.stdin.readline()
+if line: os.execvp(json.loads(line)[0], json.loads(line))`;
+
 /**
- * Starts a port forwarding process in a container, and returns its stdin and stdout. The container
- * must not be paused.
+ * Starts a process that waits in a container for the command that `launch` gives it. A stopping
+ * engine takes no new requests, but keeps this process's streams open until the container ends.
+ */
+export function startLauncher(engine: Engine, id: string, python: string): Promise<PortBridge> {
+  return bridgeInContainer(engine, id, [python, '-I', '-S', '-c', LAUNCHER]);
+}
+
+/** Runs a command through a launcher, and returns its stdout; '' if the launcher has gone. */
+export async function launch(
+  launcher: PortBridge,
+  argv: readonly string[],
+  limitMs: number,
+): Promise<string> {
+  const late = setTimeout(launcher.close, limitMs + BESIDE_GRACE_MS);
+  let output = '';
+  try {
+    launcher.input.write(`${JSON.stringify(argv)}\n`);
+    while (output.length <= BESIDE_BYTES) {
+      const { done, value } = await launcher.output.next();
+      if (done) break;
+      output += value.toString();
+    }
+  } catch (error) {
+    if (output !== '') throw error;
+  } finally {
+    clearTimeout(late);
+    launcher.close();
+  }
+  return output;
+}
+
+/**
+ * Starts a process in a container, and returns its stdin and stdout. The container must not be
+ * paused.
  */
 export async function bridgeInContainer(
   engine: Engine,

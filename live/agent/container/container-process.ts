@@ -8,7 +8,7 @@ import { descendantsOf } from '../kernel/tree/descendants.ts';
 import { OomWatch } from '../kernel/tree/oom-watch.ts';
 import { procFile } from '../kernel/tree/servers.ts';
 import type { ProcessAddress } from '../kernel/tree/tree.ts';
-import { bridgeInContainer, runInContainer } from './container-exec.ts';
+import { bridgeInContainer, launch, runInContainer, startLauncher } from './container-exec.ts';
 import { exitOf, REMOVED } from './container-exit.ts';
 import { ContainerOutput } from './container-output.ts';
 import { SHARES } from './container-request.ts';
@@ -64,6 +64,8 @@ export class ContainerProcess implements StartedProcess {
   #attending = false;
   /** The container's first process has ended. */
   #isOver = false;
+  /** The process that `prepareBeside` has started for the next `runBeside`. */
+  #launcher: PortBridge | undefined;
 
   constructor(parts: ContainerParts) {
     this.#parts = parts;
@@ -124,7 +126,25 @@ export class ContainerProcess implements StartedProcess {
     return bridgeInContainer(this.#parts.engine, this.#parts.id, ['python3', ...words]);
   }
 
+  async prepareBeside(python: string): Promise<void> {
+    const { engine, id, log } = this.#parts;
+    try {
+      this.#launcher ??= await startLauncher(engine, id, python);
+    } catch (error) {
+      log.warn(
+        { container: id, error: (error as Error).message },
+        'a suspended cell will lose its progress if Docker stops before it resumes',
+      );
+    }
+  }
+
   async runBeside(argv: readonly string[], limitMs: number): Promise<string> {
+    const launcher = this.#launcher;
+    this.#launcher = undefined;
+    const giveUpAt = performance.now() + limitMs;
+    // The launcher runs as soon as the pause ends, whether the agent or a stopping engine ends it.
+    const output = launcher === undefined ? '' : await launch(launcher, argv, limitMs);
+    if (output !== '' || performance.now() >= giveUpAt) return output;
     // The engine may not have carried out the last `resume` yet.
     await this.#settling;
     return runInContainer(this.#parts.engine, this.#parts.id, argv, limitMs);
@@ -347,6 +367,7 @@ export class ContainerProcess implements StartedProcess {
     if (!this.#running) return;
     this.#running = false;
     this.#output.stop();
+    this.#launcher?.close();
     this.#parts.lifeline?.close();
     const { onExit } = this.#parts;
     onExit(this.#killedBy === '' ? exit : `${this.#killedBy} (${exit})`, isOutOfMemory);

@@ -9,7 +9,7 @@ import type { StartedProcess } from './place.ts';
  * and `failed` if it did not finish.
  */
 export async function runCheckpointer(
-  kernel: Pick<StartedProcess, 'runBeside' | 'aroundCheckpoint'>,
+  kernel: Pick<StartedProcess, 'runBeside' | 'prepareBeside' | 'aroundCheckpoint'>,
   python: string,
   order: CheckpointOrder,
   limitMs: number,
@@ -22,8 +22,13 @@ export async function runCheckpointer(
     const running = kernel.aroundCheckpoint?.(order.action, run) ?? run();
     const output = await within<string | undefined>(running, limitMs, () => undefined);
     if (output === undefined) return { state: 'failed', reason: `no answer in ${limitMs} ms` };
-    if (output.startsWith('\n')) return { ...JSON.parse(output) };
-    return { state: 'refused', reason: `the checkpointer did not start: ${output || python}` };
+    if (!output.startsWith('\n'))
+      return { state: 'refused', reason: `the checkpointer did not start: ${output || python}` };
+    const answer = { ...JSON.parse(output) };
+    // If Docker stops during the suspension, the cell must be restored before it can be saved.
+    const isSuspended = order['stops'] === true && answer['state'] === 'done';
+    if (isSuspended) await kernel.prepareBeside?.(python);
+    return answer;
   } catch (error) {
     const cause = error instanceof SyntaxError ? 'it gave no answer' : (error as Error).message;
     return { state: 'failed', reason: `the checkpointer failed: ${cause}` };

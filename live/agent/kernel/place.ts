@@ -117,6 +117,11 @@ export interface StartedProcess {
    */
   runBeside(argv: readonly string[], limitMs: number): Promise<string>;
   /**
+   * Makes sure that the next `runBeside` works even while the container engine is shutting down.
+   * `python` is the kernel's interpreter. Never rejects.
+   */
+  prepareBeside?(python: string): Promise<void>;
+  /**
    * Starts the Python program that forwards a port, with the kernel's user and namespaces. `words`
    * are the interpreter's arguments.
    */
