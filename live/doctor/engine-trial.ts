@@ -4,18 +4,20 @@ import { creationOf, type DockerSettings, type Engine, ownerOf } from '../agent/
 
 type Settings = Parameters<typeof creationOf>[0];
 type Request = Parameters<typeof creationOf>[1];
+type Trial = Partial<Pick<Request, 'mounts' | 'argv'> & Pick<Settings, 'gpus'>>;
 
 /**
  * Asks Docker whether a kernel's container could have these mounts or GPUs. Only Docker can tell,
  * because the doctor may itself run in a container, with different files and programs than the
  * machine. Docker checks mounts when it creates a container, and GPUs when it starts the container.
+ * Returns the exit code of `argv`, which runs as the kernels' user.
  * @throws NbosError with Docker's refusal, or image-missing
  */
 export async function tryContainer(
   engine: Engine,
   { image, user }: DockerSettings,
-  { mounts = [], gpus }: { mounts?: Request['mounts']; gpus?: Settings['gpus'] },
-): Promise<void> {
+  { mounts = [], gpus, argv = ['true'] }: Trial,
+): Promise<number> {
   const name = `nbos-doctor-${randomBytes(6).toString('hex')}`;
   const { uid, gid } = ownerOf(user);
   const creation = creationOf(
@@ -29,12 +31,13 @@ export async function tryContainer(
       limits: { cpus: 0, memoryMb: 0, pids: 0, shmMb: 0 },
       gpus: gpus ?? { devices: [], deviceRequests: [], env: {} },
     },
-    { name, kind: 'probe', argv: ['true'], env: {}, cwd: '/', directory: '', niced: false, mounts },
+    { name, kind: 'probe', argv, env: {}, cwd: '/', directory: '', niced: false, mounts },
   );
   const what = 'a trial container';
   try {
     await engine.ask(what, (docker) => docker.createContainer(creation), { image });
-    if (gpus !== undefined) await engine.ask(what, (docker) => docker.getContainer(name).start());
+    await engine.ask(what, (docker) => docker.getContainer(name).start());
+    return await engine.ask(what, () => engine.exitCode(name));
   } finally {
     // Remove by name: a create request that timed out may still have succeeded.
     const remove = (docker: Docker): Promise<unknown> =>

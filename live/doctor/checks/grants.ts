@@ -139,15 +139,23 @@ export const DATASETS: Check = {
 };
 
 async function datasetTold(subject: Subject, dataset: Dataset): Promise<Told> {
-  const { engine, docker, workspace } = subject;
+  const { engine, docker, workspace, grants } = subject;
   const { path } = dataset;
   const missing = (code: string): Told =>
-    problem(`${path}: ${code}`, 'Mount it: containers of its users need it to start.');
+    problem(
+      `${path}: ${code}`,
+      "Correct the path or mount it: its users' containers need it to start.",
+    );
   if (engine !== undefined && docker !== undefined) {
     const mounts = await datasetMountsOf([dataset], { workspace }, engine.limits.mountCheckMs);
     try {
-      await tryContainer(engine, docker, { mounts });
-      return ok(path);
+      // With accounts, each user has other permissions, so only the mount is checked.
+      const argv = grants?.accounts ? ['true'] : ['test', '-r', mounts[0]!.Target];
+      if ((await tryContainer(engine, docker, { mounts, argv })) === 0) return ok(path);
+      return problem(
+        `${path}: kernels cannot read it`,
+        `Make it readable for them, as with: chmod -R o+rX ${shellWord(path)}`,
+      );
     } catch (error) {
       // Other checks report a missing engine or image. After such an error, fall back to looking
       // for the path from this process.

@@ -252,12 +252,18 @@ live('the doctor looks for data sets on the machine, not in its own container', 
   const file = privatePath('config/site.json');
   const before = readFileSync(file, 'utf8');
   mkdirSync(join(machines.srv, 'images'));
-  // Only the doctor's own image has this directory.
-  const datasets = { images: { path: '/srv/images' }, absent: { path: '/opt/notebookos/dist' } };
+  mkdirSync(join(machines.srv, 'closed'), { mode: 0o700 });
+  const datasets = {
+    images: { path: '/srv/images' },
+    closed: { path: '/srv/closed' },
+    // Only the doctor's own image has this directory.
+    absent: { path: '/opt/notebookos/dist' },
+  };
   writeFileSync(file, JSON.stringify({ ...JSON.parse(before), datasets }));
   const said = await sh('docker compose run --rm doctor --quick || true');
   writeFileSync(file, before);
   assert.match(said, /^ok .*images: \/srv\/images$/m);
+  assert.match(said, /^problem .*closed: .*kernels cannot read it/im);
   assert.match(said, /^problem .*absent: .*ENOENT/im);
   assert.is(await sh('docker ps -aqf name=^nbos-doctor-'), '');
 });
@@ -289,6 +295,22 @@ live("one switch lends the GPU, and the image's library asks for room on it", as
   await cell('newcomer', 'tiny.malloc(2100)');
   await until(`${IN_GATEWAY} status`, /parked.*idle\.ipynb/);
   await cell('early', '%gpus 1\nimport tiny; tiny.step()');
+});
+
+live('a restart of Docker keeps the progress of a suspended cell too', async () => {
+  const names = ['first', 'second'];
+  const hint = '# nbos: gpus=1';
+  await startTraining('first', IN_GATEWAY, `${hint} background\nimport tiny; tiny.load(100)`);
+  await startTraining('second', IN_GATEWAY, `${hint}\nimport tiny; tiny.load(100)`);
+  await until(`${IN_GATEWAY} status`, /1 suspended/);
+  await machines.shutDown(first);
+  assert.equal(first.forcedStops, []);
+  await machines.boot(first, 'node1');
+  await until(`${IN_GATEWAY} hosts`, /h1 +up/);
+  for (const name of names) {
+    const said = await cell(name, 'steps', WITH_NOTES);
+    assert.match(said, /its server was stopped.*\n7$/s, said);
+  }
 });
 
 live("the doctor's report outlasts its container, and finds NVIDIA's hook", async () => {
