@@ -1,5 +1,7 @@
 import { Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
+import { NbosError } from '../../../core/errors.ts';
+import { within } from '../../async/within.ts';
 import { BESIDE_BYTES, BESIDE_GRACE_MS } from '../kernel/place.ts';
 import type { PortBridge } from '../kernel/runtime.ts';
 import type { Engine } from './engine.ts';
@@ -31,8 +33,10 @@ export async function runInContainer(
   return output;
 }
 
-/** A Python program that reads a command line from stdin, and replaces itself with that command. */
+const MAX_LAUNCHER_START_MS = 10_000;
+/** Prints a dot, reads a command line from stdin, and replaces itself with that command. */
 const LAUNCHER = `import json, os, sys
+os.write(1, b'.')
 line = sys.stdin.readline()
 if line: os.execvp(json.loads(line)[0], json.loads(line))`;
 
@@ -40,8 +44,21 @@ if line: os.execvp(json.loads(line)[0], json.loads(line))`;
  * Starts a process that waits in a container for the command that `launch` gives it. A stopping
  * engine takes no new requests, but keeps this process's streams open until the container ends.
  */
-export function startLauncher(engine: Engine, id: string, python: string): Promise<PortBridge> {
-  return bridgeInContainer(engine, id, [python, '-I', '-S', '-c', LAUNCHER]);
+export async function startLauncher(
+  engine: Engine,
+  id: string,
+  python: string,
+): Promise<PortBridge> {
+  const launcher = await bridgeInContainer(engine, id, [python, '-I', '-S', '-c', LAUNCHER]);
+  // Docker answers before the process exists, and cannot start it once the container is paused.
+  const first = launcher.output.next().catch(() => undefined);
+  const said = (await within(first, MAX_LAUNCHER_START_MS, () => undefined))?.value?.toString();
+  if (said === '.') return launcher;
+  launcher.close();
+  throw new NbosError(
+    'engine-failed',
+    `a process did not start in a container: ${said ?? 'no answer'}`,
+  );
 }
 
 /** Runs a command through a launcher, and returns its stdout; '' if the launcher has gone. */
