@@ -98,6 +98,7 @@ export function Start() {
             type="number"
             min={0}
             step="any"
+            class="wide"
             placeholder="as in the trace"
             onInput={({ currentTarget }) => {
               modelGb.value = currentTarget.valueAsNumber || 0;
