@@ -80,6 +80,10 @@ function shortageText(
 ): string[] {
   if (needMb <= roomMb) return [];
   if (origin === 'context' || origin === 'repeat') return [ORIGINS[origin]];
+  if (gbText(needMb) === gbText(roomMb))
+    return [
+      `It needs a little more than the ${gbText(roomMb)} of GPU memory that others leave it.`,
+    ];
   const left = `others leave it ${gbText(roomMb)} of ${gbText(totalMb)}`;
   return [`It needs ${gbText(needMb)} of GPU memory, and ${left}.`, origin ? ORIGINS[origin] : ''];
 }

@@ -169,7 +169,9 @@ function conclude(
     const command = logsCommand(kernel, id);
     printNote(given, `NotebookOS: the cell is still ${state}. To see its output: ${command}`);
   } else if (state === 'aborted' && !printer.hasError)
-    printer.note('the cell was cancelled: a cell before it failed, or the kernel was stopped.');
+    printer.note(
+      'the cell was cancelled: a cell before it failed, or its kernel or server was stopped.',
+    );
   else if (state === 'error' && !printer.hasError)
     printer.note('the cell has failed or was interrupted. Its output is gone, as after a restart.');
   process.exitCode = isUnfinished({ state }) ? UNFINISHED : Number(state !== 'ok');

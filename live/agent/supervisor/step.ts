@@ -1,4 +1,5 @@
 import { pinReason } from '../../log/pins.ts';
+import { STOP_CAUSE } from '../../log/server-stop.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import { accept, conclude, drop, refuse } from './cell.ts';
 import { type Context, perform } from './context.ts';
@@ -118,7 +119,8 @@ function decided(context: Context, isCommitted: boolean): void {
 function interrupt(context: Context): void {
   const { cell } = context.state;
   if (cell?.phase.is === 'preparing') {
-    const message = 'interrupted while it waited; nothing of it ran';
+    const why = context.replica.isStopping() ? `, because ${STOP_CAUSE}` : '';
+    const message = `interrupted while it waited${why}; nothing of it ran`;
     conclude(context, { type: 'abort', reason: 'interrupted', message });
     // This empty cell only gets a lease for a widget's callback, so interrupt the callback too.
     if (isReturn(cell.submit)) context.effects.push({ kind: 'interrupt' });
