@@ -610,6 +610,8 @@ export interface MemoryAwaited {
   ticket: number;
   /** what the process needs on its GPU, with what it holds; 0 if the allocation has given up */
   neededMb: number;
+  /** the allocation belongs to the loading of saved variables, before the cell's code has begun */
+  isLoading?: true | undefined;
 }
 /** The user has interrupted the session's cell. A suspended cell needs its GPUs back to stop. */
 export interface CellInterrupted {

@@ -182,6 +182,7 @@ export function awaitMemory(state: State, event: MemoryAwaited): void {
   }
   if (execution.state !== 'suspended') return;
   turn.awaitedMb = event.neededMb;
+  turn.isLoading = event.isLoading;
   markHost(state, ranOn);
 }
 
@@ -227,6 +228,7 @@ export function resume(state: State, execution: Execution): void {
   if (execution.waitingSince === state.now && wasSuspended)
     turn.refusedUntil = state.now + ASK_AGAIN_MS;
   turn.awaitedMb = undefined;
+  turn.isLoading = undefined;
   execution.rate = rateOf(state, execution);
   const cards = state.keepsGpus ? takeGpus(state, host, execution) : undefined;
   const about = { execution: slot, ticket, session, cell, gpuMillis: need.gpuMillis };

@@ -163,7 +163,8 @@ function objectionOfClaimant(
   const { lastReplica, lastContainer, replicas } = state.sessions[claimant.session]!;
   const host = state.hosts[replicas[lastReplica]?.host ?? -1];
   const own = host && processIn(host, lastContainer);
-  if (own !== undefined && isOnGpu(own) && !own.canPark) return 'own-unparkable';
+  const isUnparkable = own !== undefined && isOnGpu(own) && !own.canPark;
+  if (isUnparkable && !claimant.turn!.isLoading) return 'own-unparkable';
   return !givesWayAtOnce(victim) && awaitsNewHost(state, claimant) ? 'new-host' : undefined;
 }
 

@@ -213,7 +213,7 @@ function holderOf(state: State, id: number, proc: TrackedProcess | undefined, at
   const holder = {
     session: id,
     memoryMb: proc === undefined ? 0 : Math.ceil(proc.keptMb / Math.max(1, proc.cards.length)),
-    ...(proc?.state === 'stuck' && { isStuck: true as const }),
+    ...(proc?.state === 'stuck' && !cell?.turn?.isLoading && { isStuck: true as const }),
   };
   if (isWaiting(state, id)) return { ...holder, state: 'waiting', forMs: at - cell!.waitingSince };
   const isElsewhere = proc !== undefined && cell?.container !== proc.container;

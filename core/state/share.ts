@@ -73,6 +73,8 @@ export interface Turn {
   pause: Pause | undefined;
   /** set while the cell is queued for an allocation; see `MemoryAwaited.neededMb` */
   awaitedMb?: number | undefined;
+  /** set with `awaitedMb` if the process is loading its variables, and so cannot be parked yet */
+  isLoading?: true | undefined;
   /** total length of the cell's earlier suspensions */
   suspendedMs: number;
   /** total time spent moving the cell's GPU memory to host memory and back, for suspensions */
@@ -107,6 +109,7 @@ export function newTurn(isBackground: boolean, isJob = false): Turn {
     slice: undefined,
     pause: undefined,
     awaitedMb: undefined,
+    isLoading: undefined,
     suspendedMs: 0,
     overheadMs: 0,
     usedMb: 0,

@@ -1,6 +1,7 @@
 // time-limit: 600 s
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { textOf } from '../live/e2e/notebook-client.ts';
 import { Lab } from './lab.ts';
 import { CELL_MS, onPretend } from './one-host.ts';
 
@@ -61,5 +62,34 @@ import torch; weights = torch.full((2,), ${at}).cuda(); tiny.train_until('never'
     await lab.stop();
   }
 });
+
+onPretend(
+  test,
+  'after a restart, a cell that loads its variables waits only for a time slice',
+  async () => {
+    const lab = await Lab.up(1, ['timeSliceMs=1h']);
+    const { system } = lab.host;
+    try {
+      const ann = await lab.notebook();
+      await ann.printed(
+        "import torch; w = torch.empty(600 << 20, dtype=torch.uint8, device='cuda')",
+      );
+      await system.restart();
+      const stop = await lab.train(await lab.notebook(7_000));
+      const client = await system.client(ann.id);
+      const { outputs, done } = client.execute('print(len(w) >> 20)', {
+        limitMs: CELL_MS,
+        metadata: { cellId: 'cell' },
+      });
+      await lab.untilShown({ outputs }, /time slice|cannot be parked/);
+      assert.not.match(textOf(outputs), 'cannot be parked');
+      await stop();
+      assert.is((await done)['status'], 'ok');
+      assert.match(textOf(outputs), '600\n');
+    } finally {
+      await lab.stop();
+    }
+  },
+);
 
 test.run();

@@ -85,7 +85,8 @@ export class Suspensions {
     const mayQueue = state === 'suspended' || (state === 'running' && !isStopped);
     if (position !== undefined && mayQueue && awaitedMb !== (knownMb ?? 0)) {
       const run = { execution: cell.execution, ticket: cell.ticket };
-      this.#options.loop.post({ kind: 'memory-awaited', ...run, neededMb: awaitedMb });
+      const wait = { neededMb: awaitedMb, ...(!cell.inputShown && { isLoading: true as const }) };
+      this.#options.loop.post({ kind: 'memory-awaited', ...run, ...wait });
     } else if (state === 'suspending') this.#suspend(kernel, cell, this.#maxMb.get(cell) ?? 0);
     else if (state !== 'suspended' && (isStopped || isSuspended)) this.#resume(kernel, cell);
     // A cell that is queued for memory keeps its process on the GPU.
