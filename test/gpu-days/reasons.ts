@@ -66,8 +66,8 @@ const GROUNDS: Partial<Record<Cause | Objection, (world: World) => boolean>> = {
 export class Reasons {
   /** every reason that some user was given */
   static readonly given = new Set<string>();
-  /** by session: since when its reason has been false */
-  readonly #falseSince = new Map<number, number>();
+  /** by session: since when its reason has been false, and whether a long queue excuses that */
+  readonly #falseSince = new Map<number, { since: number; isBatched: boolean }>();
 
   check(
     waits: readonly (readonly [cell: Execution, report: WaitReport])[],
@@ -91,15 +91,13 @@ export class Reasons {
         reasons.every((each) => GROUNDS[each]?.(world)) &&
         (shortage === undefined || isRoom(shortage.roomMb, site.usableOn(shortage.gpu), beside));
       if (isTrue) continue;
-      const since = before.get(session) ?? now;
-      if (cause === 'in-line' && waits.length > SHORT_QUEUE && now - since <= RETRY_MS) {
-        excuses.applies({ 'a long queue is served in batches': !before.has(session) });
-        this.#falseSince.set(session, since);
-        continue;
-      }
-      this.#falseSince.set(session, since);
+      const isBatched = cause === 'in-line' && waits.length > SHORT_QUEUE;
+      const earlier = before.get(session);
+      const since = earlier?.isBatched === isBatched ? earlier.since : now;
+      this.#falseSince.set(session, { since, isBatched });
+      if (isBatched) excuses.applies({ 'a long queue is served in batches': since === now });
       assert.ok(
-        now - since <= MAX_LAG_MS,
+        now - since <= (isBatched ? RETRY_MS : MAX_LAG_MS),
         `${session} was told "${text}" (${reasons}), but: ${JSON.stringify(others)}`,
       );
     }
