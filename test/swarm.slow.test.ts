@@ -12,6 +12,7 @@ import {
 } from './random-play.ts';
 import {
   randomFairShareRun,
+  randomGangRun,
   randomGpuRun,
   randomNewSiteRun,
   randomOldRun,
@@ -55,6 +56,9 @@ test('no host is started for a cell whose kernel is too large for it', () =>
 
 test('a strict queue does not hold back the notebooks whose GPUs its head waits for', () =>
   run(randomRun(796_927_440)));
+
+test('the head of a strict queue gets its hosts before an older job over several hosts', () =>
+  run(randomGangRun(103_437_023)));
 
 test('cells do not wait for a queued cell that holds no memory and needs theirs', () =>
   runWithFairShare(randomSharingRun(807_622_050)));

@@ -25,9 +25,10 @@ import { noteReason } from './answer.ts';
 export function askForGangHosts(state: State): void {
   const { gangs } = state.queue;
   if (gangs.length === 0 || state.config.scaling === 'none') return;
-  /** Ids of the hosts that this loop has already assigned to older gangs. */
+  /** Ids of the hosts that this loop has already assigned to earlier gangs. */
   const claimed = new Set<number>();
-  for (const gang of gangs) {
+  // In strict order only the head of the queue can start, so hosts for an older job would idle.
+  for (const gang of state.config.strictOrder ? gangs.toSorted(state.queue.compare) : gangs) {
     const taken = roomWithNewHosts(state, gang, claimed);
     for (const { host } of taken ?? []) claimed.add(host.id);
     const isComing = taken?.some(({ host }) => host.state === 'pending') ?? false;
