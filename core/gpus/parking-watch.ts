@@ -41,6 +41,9 @@ export class ParkingWatch {
   #scan(host: number | undefined, changes: ParkingChange[]): void {
     for (const proc of this.#state.hosts[host ?? -1]?.processes ?? []) {
       const { session } = proc;
+      // The host may not have carried out a parking that the scheduler has assumed. Only the
+      // process's own cell brings it back.
+      if (proc.state === 'resident' && !proc.isBusy) continue;
       if (proc.state !== 'parked') {
         if (this.#parked.delete(proc) && proc.state === 'resident')
           changes.push({ kind: 'return', host: host!, session });
@@ -53,7 +56,10 @@ export class ParkingWatch {
 
   #isParked({ state, session }: TrackedProcess): boolean {
     const { executions, sessions } = this.#state;
-    const cell = executions.slots[sessions[session]!.active]?.state;
-    return state === 'parked' && cell !== 'suspended' && cell !== 'suspending';
+    const cell = executions.slots[sessions[session]!.active];
+    // The host may still be restoring the process of a cell that has GPUs.
+    const isReturning = cell?.state === 'running' && cell.need.gpuMillis > 0;
+    const isSuspended = cell?.state === 'suspended' || cell?.state === 'suspending';
+    return state === 'parked' && !isReturning && !isSuspended;
   }
 }

@@ -89,6 +89,31 @@ test('parking and returning are noticed once each', () => {
   );
 });
 
+test("a host's report that lags behind a parking or a return adds no change", () => {
+  const policy = POLICIES['shared']!;
+  const changes: string[] = [];
+  let watch: ParkingWatch | undefined;
+  const engine: Engine = new Engine(TRACE, policy, configFor(policy, SERVER, STEADY), {
+    before: () => undefined,
+    after: (event, effects) => {
+      for (const { kind, session } of watch?.after(event, effects) ?? []) {
+        changes.push(`${kind} ${session}`);
+        const proc = engine.core.state.hosts[0]!.processes.find(
+          (each) => each.session === session,
+        )!;
+        const report = { kind: 'cards-kept', at: event.at, container: proc.container } as const;
+        for (const state of [kind === 'park' ? 'resident' : 'parked', proc.state] as const) {
+          proc.state = state;
+          assert.equal(watch!.after(report, []), []);
+        }
+      }
+    },
+  });
+  watch = new ParkingWatch(engine.core.state);
+  engine.advance(Number.POSITIVE_INFINITY, 3_000_000);
+  assert.ok(changes.includes('park 0') && changes.includes('return 0'));
+});
+
 test('a cell that waits inside an allocation holds memory, and lacks that allocation', () => {
   const policy = POLICIES['shared']!;
   const trace = sized(notebooks(3_000, [[60, 2_000, 1]], [[200, 500, 1]]), 10_000, 9_000);
