@@ -92,8 +92,8 @@ export function released(state: State, event: ExecutionReleased): void {
 function countGpuWork({ totals }: State, execution: Execution, { cards }: ExecutionReleased) {
   if (execution.awaitedOwnCard) totals.ownCardWaits++;
   if (cards === undefined) return;
-  const { process: how, parkings, restarts } = cards;
-  totals.parkings += parkings;
+  const { process: how, parkings, reserveParkings = 0, restarts } = cards;
+  totals.parkings += parkings + reserveParkings;
   totals.restarts += restarts;
   if (how === 'rebuilt') totals.rebuiltCells++;
 }

@@ -245,7 +245,7 @@ export function resumed(state: State, event: ExecutionResumed): void {
   turn.overheadMs += state.now - turn.slice!.since;
   turn.suspendedMs += state.now - turn.pause!.since;
   turn.pause = undefined;
-  state.totals.parkings += event.cards?.parkings ?? 0;
+  state.totals.parkings += (event.cards?.parkings ?? 0) + (event.cards?.reserveParkings ?? 0);
   state.totals.restarts += event.cards?.restarts ?? 0;
 }
 

@@ -63,6 +63,8 @@ export interface GpuWork {
    * GPUs
    */
   readonly parkings: number;
+  /** further parkings that kept the GPU's reserve free while the cell ran, and did not delay it */
+  readonly reserveParkings?: number;
   /** number of other kernels' processes that were restarted to make room for the cell */
   readonly restarts: number;
 }

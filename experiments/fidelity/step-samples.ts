@@ -61,8 +61,13 @@ export interface StepSamples {
   readonly stateWrite: number[];
 }
 
+/** Whether a process was moved or ended for the cell. Parking for a reserve delays no cell. */
+function hasDelayed(work: GpuWork | undefined): work is GpuWork {
+  return work !== undefined && (work.process !== 'kept' || work.parkings + work.restarts > 0);
+}
+
 function gpuStep(gpus: GpuWork | undefined): keyof StepSamples {
-  if (gpus === undefined) return 'deviceLoad';
+  if (!hasDelayed(gpus)) return 'deviceLoad';
   if (gpus.process === 'rebuilt') return 'rebuild';
   if (gpus.process === 'restored') return gpus.parkings > 0 ? 'parkAndRestore' : 'restore';
   return gpus.parkings > 0 ? 'park' : 'processEnd';
@@ -234,7 +239,7 @@ class Collector {
         if (askedAt === undefined || effect?.ticket !== event.ticket) break;
         // A cell that has waited for memory on its GPU resumes without being restored.
         const hasWaited = this.#awaitingMemory.delete(event.ticket);
-        if (hasWaited && event.kind === 'execution-resumed' && event.cards === undefined) break;
+        if (hasWaited && event.kind === 'execution-resumed' && !hasDelayed(event.cards)) break;
         const afterParking = event.kind === 'execution-resumed' && (event.cards?.parkings ?? 0) > 0;
         const step = event.kind === 'execution-parked' ? 'park' : 'restore';
         this.#add(afterParking ? 'parkAndRestore' : step, effect.session, event.at - askedAt);

@@ -167,6 +167,7 @@ test('a running cell keeps a reserve, from caches first, and no process is ended
     await ann.run([load(2_000), batch(cacheMb)]);
     await train(bob, [load(site.machine.freeOn(0) - CONTEXT_MB - freeMb)]);
     assert.equal(site.seen, seen);
+    assert.is(bob.devices.work()?.reserveParkings, seen[0] === 'park 0' ? 1 : undefined);
   }
 });
 

@@ -181,7 +181,8 @@ export class DeviceGuard {
       awaitsOthers: () => waitsForCalm || gpus.requests.askedBy(kernel).length > 0,
       work: () => {
         const work = gpus.requests.workFor(kernel);
-        return work.process === 'kept' && work.parkings + work.restarts === 0 ? undefined : work;
+        const { process, parkings, reserveParkings = 0, restarts } = work;
+        return process === 'kept' && parkings + reserveParkings + restarts === 0 ? undefined : work;
       },
       shown: (ids) => shownDevices(this.#access, this.#moves, ids),
       pairs: (ids) => uuidPairs(this.#access, this.#moves, gpus.keptBy(kernel)?.cards ?? [], ids),

@@ -81,9 +81,16 @@ export function concludeWithResult(context: Context, { result, run, acceptedAt }
 
 /** Neighbours give way before a cell starts, and also for its allocations while it runs. */
 function sumOfWork(before: GpuWork | undefined, during: GpuWork | undefined): GpuWork | undefined {
-  if (during === undefined || during.parkings + during.restarts === 0) return before;
+  if (during === undefined) return before;
   const { process = 'kept', parkings = 0, restarts = 0 } = before ?? {};
-  return { process, parkings: parkings + during.parkings, restarts: restarts + during.restarts };
+  const reserveParkings = (before?.reserveParkings ?? 0) + (during.reserveParkings ?? 0);
+  if (during.parkings + during.restarts + reserveParkings === 0) return before;
+  return {
+    process,
+    parkings: parkings + during.parkings,
+    restarts: restarts + during.restarts,
+    ...(reserveParkings > 0 && { reserveParkings }),
+  };
 }
 
 export function reject(context: Context, why: string): void {

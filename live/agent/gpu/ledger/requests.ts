@@ -11,6 +11,8 @@ const NO_WORK: GpuWork = { process: 'kept', parkings: 0, restarts: 0 };
 export class Requests {
   /** by kernel: a pending request to free its GPUs, and the kernel that made the request */
   readonly #wanted = new Map<string, { way: GivingWay; by: string }>();
+  /** by asker: the running kernel for which that asker keeps a GPU's reserve free */
+  readonly #reserves = new Map<string, string>();
   /**
    * By kernel id: how many other processes were moved off their GPUs for the kernel's next cell,
    * and whether the kernel's own process was restored or rebuilt.
@@ -38,6 +40,11 @@ export class Requests {
     }
   }
 
+  /** Counts the parkings that `asker` requests for a GPU's reserve with this kernel's cell. */
+  keepsReserveFor(asker: string, kernel: string): void {
+    this.#reserves.set(asker, kernel);
+  }
+
   note(kernel: string, work: Partial<GpuWork>): void {
     this.#work.set(kernel, { ...(this.#work.get(kernel) ?? NO_WORK), ...work });
   }
@@ -48,7 +55,11 @@ export class Requests {
    */
   gaveWay(kernel: string, how: 'parkings' | 'restarts'): boolean {
     const by = this.#wanted.get(kernel)?.by;
-    if (by !== undefined) this.note(by, { [how]: (this.#work.get(by)?.[how] ?? 0) + 1 });
+    const running = this.#reserves.get(by ?? '');
+    const counted = running === undefined ? how : 'reserveParkings';
+    const owner = running ?? by;
+    if (owner !== undefined)
+      this.note(owner, { [counted]: (this.#work.get(owner)?.[counted] ?? 0) + 1 });
     return this.#wanted.delete(kernel);
   }
 
@@ -85,5 +96,7 @@ export class Requests {
   forget(kernel: string): void {
     this.withdraw(kernel);
     this.#work.delete(kernel);
+    for (const [asker, running] of this.#reserves)
+      if (running === kernel) this.#reserves.delete(asker);
   }
 }

@@ -32,6 +32,7 @@ export function keepReserve(gpus: HostGpus, shared: SharedGpus, meter: GpuMeter)
     const host = { ...all, processes };
     const own = processes.find((each) => each.kernel === kernel);
     const spareMb = roomMb(host, gpu, own) + lacksMb;
+    gpus.requests.keepsReserveFor(asker, kernel);
     gpus.requests.perform(asker, gpus.plan(kernel, [gpu], { needMb: 0, spareMb }, host).steps);
   }
 }
