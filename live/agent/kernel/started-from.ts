@@ -4,7 +4,7 @@ import { within } from '../../async/within.ts';
 
 const PACKAGES = /^(site|dist)-packages$/;
 /** What NotebookOS and Python put into a package directory by themselves. */
-const OWN_FILES = /^(_nbos_gpus\.|__pycache__$)/;
+const OWN_FILES = /^(_nbos_|__pycache__$)/;
 /**
  * Timeout of checking a package directory for changes. After a timeout the directory counts as
  * changed, so the prewarmed process that uses it is replaced.

@@ -14,7 +14,8 @@ test("a package outdates a prewarmed process, but the files of a user's first ke
   // A file's time is finer than Date.now(), so it may seem to lie in the future.
   const hasChanged = () => started.hasChanged(Number.NEGATIVE_INFINITY);
   mkdirSync(join(packages, '__pycache__'), { recursive: true });
-  for (const name of ['_nbos_gpus.py', '_nbos_gpus.pth']) writeFileSync(join(packages, name), '');
+  for (const name of ['_nbos_gpus.py', '_nbos_gpus.pth', '_nbos_stand_in.py'])
+    writeFileSync(join(packages, name), '');
   assert.not(await hasChanged());
   mkdirSync(join(packages, 'numpy'));
   assert.ok(await hasChanged());
