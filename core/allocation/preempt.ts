@@ -190,10 +190,10 @@ function bySacrifice(state: State, a: Execution, b: Execution): number {
 }
 
 /**
- * The cost of a preemption, as a list that is compared lexicographically. Lower is better. Now
- * beats later, and no harm beats any. The harm counts for more where the cell must first load its
- * state or migrate, and for each other cell that waits for the GPU, because the victims then stay
- * suspended for longer.
+ * The cost of a preemption, as a list that is compared lexicographically; lower is better. Victims
+ * that may be suspended now are preferred, and then victims that would lose no time. Lost time
+ * counts for more if the waiting cell must first load its state or migrate, and for each other cell
+ * that waits for the GPU, because the victims then stay suspended for longer.
  */
 function costOf(
   state: State,

@@ -134,7 +134,10 @@ export interface Suspended {
   readonly is: 'suspended';
   readonly answer: SuspendAnswer;
   retryAt: number;
-  /** When the current request to resume began to wait for room, and when it stops waiting. */
+  /**
+   * Set while the suspended cell waits for GPU memory in order to resume. At `giveUpAt`, the agent
+   * hands the cell back to the scheduler.
+   */
   roomWait?: { readonly since: number; giveUpAt: number } | undefined;
 }
 

@@ -25,7 +25,10 @@ export interface AttemptParts {
 /** The throwaway kernel of one trial, on one GPU. Its steps reject when the trial is aborted. */
 export class Attempt {
   readonly shown: ShownDevices;
-  /** The number of allocations that have asked for room. The trial refuses all of them. */
+  /**
+   * How many failed GPU allocations of the trial's kernel have asked the agent to free memory. The
+   * trial refuses every such request.
+   */
   requests = 0;
   readonly #parts: AttemptParts;
   readonly #gpu: number;

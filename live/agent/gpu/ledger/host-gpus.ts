@@ -197,8 +197,8 @@ export class HostGpus {
   }
 
   /**
-   * Returns a copy of the host that books the memory reserved for cells ahead of this kernel's
-   * cell.
+   * Returns a copy of the host's state in which GPU memory counts as used if another kernel's cell
+   * reserved it before this kernel's cell did.
    */
   #withKeptRoom(host: GpuHost<KernelOnGpus>, kernel: string): GpuHost<KernelOnGpus> {
     let { processes } = host;
