@@ -163,21 +163,18 @@ function removeOld(folder: string): void {
 }
 
 /**
- * Locks a journal by opening an empty LevelDB, whose file lock is released even if the command
- * crashes. Returns the function that unlocks.
+ * Locks a journal until the returned function is called, or the command ends in any way.
  */
 async function lock(path: string): Promise<() => Promise<void>> {
   const folder = `${path}.lock`;
-  const { ClassicLevel } = await import('classic-level');
+  const { isHeld, openLock } = await import('../../../live/files/folder-lock.ts');
   for (const deadline = performance.now() + MAX_LOCK_MS; performance.now() < deadline; ) {
     try {
       mkdirSync(dirname(folder), { recursive: true, mode: 0o700 });
-      const level = new ClassicLevel(folder);
-      await level.open();
-      return () => level.close();
+      const held = await openLock(folder);
+      return () => held.close();
     } catch (error) {
-      const { cause = error } = error as { cause?: unknown };
-      if ((cause as NodeJS.ErrnoException).code !== 'LEVEL_LOCKED') throw unwritable(folder, cause);
+      if (!isHeld(error)) throw unwritable(folder, (error as Error).cause ?? error);
     }
     await sleep(LOCK_POLL_MS);
   }
