@@ -119,7 +119,11 @@ export class S3Store implements ObjectStore {
           bytes: Size,
           modifiedAt: LastModified?.getTime() ?? Date.now(),
         };
-      after = page.NextContinuationToken;
+      // Some servers end a listing with an empty token.
+      const next = page.IsTruncated === false ? undefined : page.NextContinuationToken || undefined;
+      if (next === undefined ? page.IsTruncated : next === after)
+        throw unreachable(this.name, 'the server cut a listing short, and gave no way to continue');
+      after = next;
     } while (after !== undefined);
   }
 
