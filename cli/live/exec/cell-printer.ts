@@ -1,6 +1,6 @@
 import { stripVTControlCharacters } from 'node:util';
 import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
-import { type Arguments, isSet, textOf as optionOf, printNote } from '../../arguments.ts';
+import { type Arguments, isSet, textOf as optionOf, printNote, switchOf } from '../../arguments.ts';
 import { ended, outputsText, textOf } from '../inspect/outputs-text.ts';
 import { FoldedText } from './folded-text.ts';
 import { OutputFolder } from './output-folder.ts';
@@ -46,7 +46,7 @@ export class CellPrinter {
     this.#given = given;
     this.#folder = new OutputFolder(optionOf(given, 'out'), cell, (text) => this.note(text));
     for (const stream of ['stdout', 'stderr'] as const) {
-      if (isSet(given, 'full') || this.#isTerminal(stream)) continue;
+      if (switchOf(given, 'full') !== false || this.#isTerminal(stream)) continue;
       const print = (text: string): void => this.#print(stream, text);
       const shortened = new ShortenedText(`${stream}.txt`, this.#folder, print);
       this.#shortened[stream] = shortened;

@@ -9,7 +9,7 @@ import {
 
 /** Flags of `nbos exec` and `nbos logs --id`. */
 export const OUTPUT_FLAGS: OptionTable = {
-  full: flag('do not shorten long output; a terminal always gets all of it'),
+  full: flag('print all output (default); --no-full shortens long output, except in a terminal'),
   out: word('folder for images and long output (default: ~/.local/state/nbos/outputs)'),
 };
 

@@ -118,14 +118,21 @@ testWithPart(test, missingKernel, 'says what a new process could not restore', a
 testWithPart(test, missingKernel, 'images and long output go to files', async () => {
   const code = `display({'image/png': 'AQID', 'text/plain': 'a figure'}, raw=True)
 for i in range(9000): print(i)`;
-  const { stdout, files, shortened } = JSON.parse(await works(['exec', 'a.ipynb', code, '--json']));
+  const { stdout, files, shortened } = JSON.parse(
+    await works(['exec', 'a.ipynb', code, '--json', '--no-full']),
+  );
   assert.equal([...readFileSync(files[0])], [1, 2, 3]);
   const whole = `[image: ${files[0]}]\n${[...Array(9000).keys()].join('\n')}\n`;
   assert.is(readFileSync(shortened.stdout, 'utf8'), whole);
   const notice = `${whole.length - 2 * MAX_PART_CHARS} characters are left out here. The whole text is in ${shortened.stdout}`;
   const parts = [whole.slice(0, MAX_PART_CHARS), whole.slice(-MAX_PART_CHARS)];
   assert.is(stdout, parts.join(`\n[NotebookOS: ${notice}]\n`));
-  assert.is((await works(['exec', 'a.ipynb', 'print("x" * 50000)', '--full'])).length, 50_001);
+});
+
+testWithPart(test, missingKernel, 'a pipe gets all output unchanged', async () => {
+  const code = 'print("a\\rb" * 20000)';
+  for (const flags of [[], ['--full']])
+    assert.is(await works(['exec', 'a.ipynb', code, ...flags]), `${'a\rb'.repeat(20_000)}\n`);
 });
 
 testWithPart(test, missingKernel, 'a long cell goes on, and nbos logs picks it up', async () => {
