@@ -325,7 +325,7 @@ check('a progress bar is folded, and hides no warning', async () => {
 for step in range(1000):
     sys.stderr.write(f"\\r{step:30}/999")
     if step == 500: print("\\nthe loss is nan", file=sys.stderr, flush=True)`;
-  const { stderr } = await nbos(['exec', 'exit.ipynb', code]);
+  const { stderr } = await nbos(['exec', 'exit.ipynb', code, '--no-full']);
   assert.match(stderr, /^ +500\/999\nthe loss is nan\n +999\/999$/);
 });
 
