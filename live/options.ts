@@ -8,15 +8,6 @@ import { HTTP_OPTIONS } from './gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from './gateway/limits.ts';
 import { WORKLOAD_OPTIONS } from './gateway/workloads/limits.ts';
 import { INBOX_OPTIONS } from './jupyter/inbox.ts';
-import { OR_ZERO, optionsOf } from './limits.ts';
-
-const NO_EFFECT = '(deprecated) has no effect';
-
-/** Options of removed features. Site files and data directories may still set them. */
-export const DEPRECATED_OPTIONS = {
-  ...optionsOf('gateway', { sharedCommitMs: [100, NO_EFFECT, OR_ZERO] }),
-  ...optionsOf('kernel', { headStartMs: [500, NO_EFFECT, OR_ZERO] }),
-};
 
 /** The options that only the gateway reads. */
 const OF_GATEWAY = { ...GATEWAY_OPTIONS, ...HTTP_OPTIONS, ...WORKLOAD_OPTIONS };
@@ -30,7 +21,6 @@ export const LIVE_OPTIONS = {
   ...GROUP_OPTIONS,
   ...KERNEL_OPTIONS,
   ...INBOX_OPTIONS,
-  ...DEPRECATED_OPTIONS,
 };
 
 /** Values that override the defaults of a live system's limits, by option name. */
@@ -53,7 +43,6 @@ const MINIMUMS = [
   ['gatewayGoneMs', 2, 'beatMs', 'a healthy gateway would count as silent'],
   ['patienceLeastMs', 2, 'fenceMarginMs', 'cells on healthy hosts would be paused'],
   ['patienceLeastMs', 2, 'tickMs', 'a host that is cut off would pause its cells too late'],
-  ['patienceMostMs', 1, 'patienceLeastMs', 'no time lies between them'],
   ['mostEntryBytes', 2, 'entryBytes', 'the results of cells would be refused'],
   ['mostTokenDays', 1, 'tokenDays', 'the usual token would be refused'],
 ] as const;

@@ -1,4 +1,3 @@
-import { newerDefaultsText } from '../../live/doctor/checks/defaults.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, printResult } from '../arguments.ts';
 import { connect } from './inspect/inspect-actions.ts';
@@ -17,9 +16,5 @@ export async function showEffective(given: Arguments): Promise<void> {
     'Options that are not listed have the values of nbos config --all.',
     ...report.warnings.map((warning) => `warning: ${warning}`),
   ];
-  if (report.newerDefaults !== undefined) {
-    const { heading, changes, advice } = newerDefaultsText(report.newerDefaults);
-    lines.push(`note: ${heading}`, ...changes.map((change) => `  ${change}`), advice);
-  }
   printResult(given, lines.join('\n'), report);
 }

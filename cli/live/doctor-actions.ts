@@ -12,16 +12,16 @@ import { findingText, verdictText } from '../../live/doctor/findings-text.ts';
 import { reportText } from '../../live/doctor/gpu/report.ts';
 import type { Subject } from '../../live/doctor/subject.ts';
 import { unwritable } from '../../traces/files/output.ts';
+import { removedOptionsWarnings } from '../../traces/files/removed-options.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult, textOf } from '../arguments.ts';
 import { trialRequest } from './doctor-system.ts';
 import { missingAdjustments } from './install/adjustments.ts';
 import { installedHostData, SITE_FILE, UNIT_FILE } from './install/layout.ts';
-import { dataFolder, hasCluster, readCluster, servedFolder } from './options/cluster-file.ts';
+import { dataFolder, readCluster, servedFolder } from './options/cluster-file.ts';
 import { describedDocker } from './options/docker-options.ts';
 import { describedGrants } from './options/grant-options.ts';
-import { newerDefaults } from './options/release-defaults.ts';
 import type { Settings } from './settings/settings.ts';
-import { gatewayData, hostSettings, isOwnHost, readSite } from './settings/site-file.ts';
+import { hostSettings, isOwnHost, readSite } from './settings/site-file.ts';
 import { warnIfNeverUsed } from './site/effective.ts';
 import { storedArguments } from './site/joined.ts';
 
@@ -174,20 +174,11 @@ function ofGateway({
   };
 }
 
-/** Undefined unless this user can see a gateway's data directory on this machine. */
-function olderDefaultsOf(given: Arguments, { config }: Settings): Subject['olderDefaults'] {
-  const data = servedFolder(gatewayData({ ...given, config }));
-  if (!hasCluster(data)) return undefined;
-  return () => {
-    const cluster = readCluster(data);
-    const isChosen = cluster?.chosen?.includes('defaults') === true;
-    return { newer: cluster && newerDefaults(cluster), isChosen };
-  };
-}
-
 function unusedOptionsOf({ config }: Settings): string[] {
-  const found: string[] = [];
-  for (const [name, value] of Object.entries(config === undefined ? {} : readSite(config).options))
+  if (config === undefined) return [];
+  const { options, removed } = readSite(config);
+  const found = removedOptionsWarnings(config, removed);
+  for (const [name, value] of Object.entries(options))
     warnIfNeverUsed(name, value, (_, why) => found.push(`${name} ${why}`));
   return found;
 }
@@ -228,6 +219,5 @@ function described(given: Arguments, host: Settings): Subject {
     installationLacks:
       host.config === SITE_FILE && existsSync(UNIT_FILE) ? missingAdjustments() : undefined,
     unusedOptions: unusedOptionsOf(host),
-    olderDefaults: olderDefaultsOf(given, host),
   };
 }

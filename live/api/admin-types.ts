@@ -324,19 +324,9 @@ export interface EffectiveSetting {
   from: 'flag' | 'site file' | 'remembered' | 'default';
 }
 
-/** What would change if a site adopted the defaults of the newest release. */
-export interface NewerDefaults {
-  /** the release whose defaults the site follows */
-  current: string;
-  newest: string;
-  changes: { name: string; from: unknown; to: unknown; effect: string }[];
-}
-
 /** The response of GET /nbos/settings: the configuration that the running gateway uses. */
 export interface EffectiveSettings {
   settings: EffectiveSetting[];
-  /** omitted if the newest defaults would change nothing */
-  newerDefaults?: NewerDefaults;
   /** warnings about settings that have no effect, need a restart or remain from an earlier start */
   warnings: string[];
 }

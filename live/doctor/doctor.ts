@@ -1,6 +1,5 @@
 import { within } from '../async/within.ts';
 import { CERTIFICATE } from './checks/certificate.ts';
-import { DEFAULTS } from './checks/defaults.ts';
 import { DISK, SHARED_MEMORY } from './checks/disk.ts';
 import { CGROUPS, ENGINE, ENGINE_LIMITS, NETWORK, SECCOMP, STORAGE } from './checks/engine.ts';
 import { PORTS } from './checks/free-ports.ts';
@@ -26,7 +25,6 @@ import type { Subject } from './subject.ts';
 export const CHECKS: readonly Check[] = [
   NODE,
   UNUSED_OPTIONS,
-  DEFAULTS,
   INSTALLATION,
   OPEN_FILES,
   DISK,
@@ -63,7 +61,6 @@ export const CHECKS: readonly Check[] = [
 
 /** Checks of conditions that can change while a server runs. None of them starts a kernel. */
 export const QUICK_CHECKS: readonly Check[] = [
-  DEFAULTS,
   INSTALLATION,
   DISK,
   PYTHON,

@@ -1,5 +1,4 @@
 import type { DockerSettings, Engine, NvidiaPlaces } from '../agent/index.ts';
-import type { NewerDefaults } from '../api/admin-types.ts';
 import type { Address } from '../client/running.ts';
 import type { GrantSettings } from '../grants/settings.ts';
 import type { TrialRequest } from './gpu/trial.ts';
@@ -38,8 +37,6 @@ export interface Subject {
   grants?: GrantSettings;
   /** for each option in the site file that no live site reads, its name and why */
   unusedOptions?: readonly string[];
-  /** reads what newer defaults would change, and whether the operator chose the older ones */
-  olderDefaults?: (() => { newer: NewerDefaults | undefined; isChosen: boolean }) | undefined;
   /** on a server of `nbos install`, the missing changes to the machine and their consequences */
   installationLacks?: readonly string[] | undefined;
   env: NodeJS.ProcessEnv;

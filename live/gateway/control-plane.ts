@@ -418,7 +418,7 @@ export class ControlPlane {
   }
 
   start(): void {
-    const { rentsForStandbys } = this.provisioning;
+    const rentsForStandbys = !this.provisioning.startsHosts;
     const site = { knownHosts: this.hosts.all().length, rentsForStandbys };
     this.loop.post({ kind: 'cluster-started', site });
     this.hosts.start();

@@ -108,8 +108,8 @@ export interface GatewayOptions {
   labPlaces?: LabPlaces;
   /** allow several users although all kernels run under one Unix account */
   trustUsers: boolean;
-  /** whether a Docker network that does not keep users apart is refused, or only logged */
-  refusesOpenNetworks?: boolean | undefined;
+  /** see `JobsOptions` */
+  terminalsKeptBefore?: number | undefined;
   /** the options in force, which each host is sent when it connects */
   hostOptions?: HostOptions | undefined;
   specs: () => Promise<KernelSpecs>;
@@ -229,10 +229,6 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       unfitForUsers(hello, options, users),
     onHello: (host, hello) => {
       options.onJoined?.(host, hello.store);
-      if (hello.openNetwork && !options.trustUsers && !options.refusesOpenNetworks) {
-        const { message, hint } = exposedByNetwork(host, hello.openNetwork);
-        log.error(`${message}. ${hint}`);
-      }
       controlPlane.hello(hello);
       if (hello.grants !== undefined) links.notify(host, grants.environments());
     },
@@ -296,6 +292,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
         await options.leadership?.keep();
       }),
       secretKey: keys.secretKey,
+      terminalsKeptBefore: options.terminalsKeptBefore,
       isWorkspaceFull: () => disks.isFull('workspace'),
       users,
       locate: ofUsers.files.locate,
@@ -441,7 +438,7 @@ function exposureOn(
   if (options.trustUsers || users.length === 0) return undefined;
   const plain = hosts.filter((each) => each.hasContainers === false).map(({ host }) => host);
   if (plain.length > 0 && !options.grants?.unix) return exposed(users, plain);
-  const open = options.refusesOpenNetworks ? hosts.find((each) => each.openNetwork) : undefined;
+  const open = hosts.find((each) => each.openNetwork);
   return open && exposedByNetwork(open.host, open.openNetwork!);
 }
 

@@ -8,7 +8,7 @@ import {
   OR_ZERO,
   optionsOf,
 } from '../limits.ts';
-import { GRACE_PERIOD, type GracePeriod } from '../log/grace-period.ts';
+import { GRACE_PERIOD } from '../log/grace-period.ts';
 
 const MIB = 1024 * 1024;
 
@@ -22,11 +22,6 @@ const SLEEP = {
   hibernatePinnedAfterMin: [
     0,
     'idle time until a kernel hibernates even if it loses values; 0: never',
-  ],
-  hibernateGraphAfterMin: [
-    0.001,
-    'idle time after which a kernel that only autograd graphs pin hibernates without them, at least hibernateAfterMin; 0: never',
-    OR_ZERO,
   ],
   forgetAfterDays: [30, 'idle time until a kernel is archived in the store; 0: never', OR_ZERO],
   keepDeletedDays: [
@@ -48,13 +43,7 @@ const SLEEP = {
 const GATEWAY = {
   beatMs: [250, "interval of the gateway's heartbeats", HEARTBEAT_BOUNDS],
   suspectMs: [1_500, 'silence after which a host gets no new work'],
-  patienceLeastMs: [GRACE_PERIOD.leastMs, 'shortest grace period for a silent host'],
-  patienceShare: [
-    0,
-    "grace period as a share of the running cell's age",
-    { type: 'number', min: 0, max: 1 },
-  ],
-  patienceMostMs: [GRACE_PERIOD.mostMs, 'longest grace period for a silent host'],
+  patienceLeastMs: [GRACE_PERIOD.leastMs, 'grace period for a silent host'],
   outageWaitMs: [
     600_000,
     'how long a running cell waits for a silent host, unless it is interrupted',
@@ -100,16 +89,6 @@ const GATEWAY = {
     "most GPUs that one user's cells hold at once; 0: unlimited",
     { type: 'number' },
   ],
-  jobsShareGpus: [
-    1,
-    '1: where cells share GPUs, so do terminals and jobs without --gpus N',
-    { min: 0, max: 1 },
-  ],
-  gpuQuotaCountsKernels: [
-    0,
-    '1: gpusPerUser also limits the GPUs that open kernels were started with',
-    { min: 0, max: 1 },
-  ],
   gpuHoursPerWeek: [0, 'most GPU-hours per user in seven days; 0: unlimited', { type: 'number' }],
   userMemoryMb: [0, 'most memory per user on a host that gives users cgroups; 0: unlimited'],
   cpusPerUser: [
@@ -125,16 +104,6 @@ const GATEWAY = {
   journalMb: [256, "largest size of the scheduler's journal"],
   followMs: [4_000, 'how long a voter promises to follow one of two gateways'],
   drainMs: [10_000, 'how long a stopping gateway waits for running cells', OR_ZERO],
-  usesAllGpus: [
-    1,
-    "1: the site's own hosts lend all their GPUs, unless gpusPerHost limits a site that rents none",
-    { min: 0, max: 1 },
-  ],
-  rentsForStandbys: [
-    0,
-    '1: --provision-command also starts hosts that only standby replicas need',
-    { min: 0, max: 1 },
-  ],
   provisionMs: [300_000, 'how long a requested host may take to join'],
   provisionCommandMs: [120_000, 'timeout of --provision-command'],
   successorMs: [1_800_000, "time before a host's time limit at which its successor is requested"],
@@ -174,11 +143,6 @@ const JOBS = {
     "size of the logs of a user's finished jobs at which older jobs are deleted",
   ],
   jobDays: [30, 'retention time of a finished job and its log'],
-  keptTerminals: [
-    0,
-    "a user's closed terminals whose output is kept like a job's, also for administrators; 0: none",
-    OR_ZERO,
-  ],
   jobKillMs: [10_000, 'time between SIGTERM and SIGKILL for a cancelled job'],
   jobClientMs: [
     300_000,
@@ -198,9 +162,3 @@ export const GATEWAY_OPTIONS = {
   ...optionsOf('sleep', SLEEP),
   ...optionsOf('gateway', { ...CELLS, ...GATEWAY, ...JOBS }),
 };
-
-/** The limits that determine how long kernels wait for a silent host. */
-export function gracePeriodOf(limits: GatewayLimits): GracePeriod {
-  const { patienceLeastMs: leastMs, patienceMostMs: mostMs, patienceShare: share } = limits;
-  return { leastMs, mostMs, share };
-}

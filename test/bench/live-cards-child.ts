@@ -124,7 +124,7 @@ async function sharing(): Promise<BenchResult[]> {
 }
 
 async function largeState(): Promise<BenchResult[]> {
-  const host = await OneHost.up(['gpuCopyMb=2048', 'gpuSaveFreeMs=600000']);
+  const host = await OneHost.up(['gpuCopyMb=2048']);
   try {
     const notebook = await host.notebook();
     const saved = () =>

@@ -116,7 +116,7 @@ async function fixedCosts(): Promise<{ parkMs: number; unparkMs: number }> {
 }
 
 async function live(modelMb: number, options: object, isUnsaved = false) {
-  const lab = await Lab.up(1, [...settingsOf(options), 'gpuSaveFreeMs=0']);
+  const lab = await Lab.up(1, settingsOf(options));
   try {
     setMachine({ park_mb_per_s: PARK_MB_PER_S });
     const notebooks = [];

@@ -49,7 +49,7 @@ held = [Slow() for _ in range(20_000)]
 open('hold', 'w').close()`;
 
 ifParking(test)('the write of a model gives way to cells, and keeps no outdated copy', async () => {
-  const options = ['gpuSyncMb=1', 'saveWithCellMs=60000', 'saveShare=0.001', 'saveIdleMs=1h'];
+  const options = ['saveWithCellMs=1', 'saveShare=0.001', 'saveIdleMs=1h'];
   const host = await OneHost.up(options, 1, []);
   try {
     const ann = await host.notebook();

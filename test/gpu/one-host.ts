@@ -24,8 +24,8 @@ export const CAN_PARK = DRIVER_VERSION >= parkingDriver();
 
 /** With these, 4 MB are a large state, and a cell after its first save is too short to be saved. */
 export const LAGGING = [
-  'gpuSyncMb=1',
-  'gpuSaveFreeMs=0',
+  'saveWithCellMs=1',
+  'slowSaveMs=1',
   'saveShare=0.001',
   'saveIdleMs=1h',
   'gpuCopyMb=2',

@@ -34,9 +34,6 @@ test.before(async () => {
   host = await OneHost.up([
     'gpuParkMs=8000',
     'collectAfterMs=1',
-    'gpuSyncMb=16',
-    // Otherwise a save that is slow on a busy machine puts off the next one.
-    'gpuSaveFreeMs=600000',
     // A test counts copies, and a save that gives way to the next cell needs another.
     'saveWithCellMs=0',
     'queueOrder=fair',

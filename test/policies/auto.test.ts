@@ -60,17 +60,12 @@ async function policiesAfter(name: string, ...starts: Settings[]): Promise<strin
   return policies;
 }
 
-test('a new site with real GPUs gets auto, and other sites keep their policy', async () => {
+test('a site with real GPUs gets auto, unless its operator names a policy', async () => {
   assert.equal(await policiesAfter('real', REAL, {}, { policy: 'lcp' }, {}), [
     'shared',
     'shared',
     'lcp',
     'lcp',
-  ]);
-  assert.equal(await policiesAfter('old', { defaults: '0.5.0' }, REAL, { policy: 'auto' }), [
-    'notebookos',
-    'notebookos',
-    'shared',
   ]);
   const joined = { listen: '127.0.0.1:7400', 'gpus-per-host': 4 };
   assert.equal(await policiesAfter('joined', joined, { 'min-hosts': 1 }), ['shared', 'ahead']);

@@ -4,7 +4,6 @@ import { DEPRECATED_COMPARISON_FILES } from '../../experiments/report/deprecated
 import { DEPRECATED_MEASURES } from '../../experiments/report/deprecated-measures.ts';
 import { DEPRECATED_INTERVAL_COLUMNS } from '../../experiments/report/deprecated-tables.ts';
 import { DEPRECATED_LIBRARY_FIELDS } from '../../experiments/run/deprecated.ts';
-import { DEPRECATED_OPTIONS } from '../../live/options.ts';
 import { DEPRECATED_RUN_FIELDS } from '../../traces/runs/run-version-1.ts';
 import { code, page, table } from './markdown.ts';
 
@@ -32,7 +31,5 @@ export function deprecatedPage(): string {
         names.map(({ name, use }) => [code(name), code(use)]),
       ),
     ]),
-    '## Options',
-    `Accepted without effect: ${Object.keys(DEPRECATED_OPTIONS).map(code).join(', ')}.`,
   ]);
 }

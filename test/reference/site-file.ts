@@ -1,7 +1,6 @@
 import { z } from 'zod';
 import { siteSchema } from '../../cli/live/settings/schema.ts';
 import { ALL_OPTIONS, membersAt } from '../../cli/live/settings/site-file.ts';
-import { DEFAULT_ROWS } from '../../live/site-defaults.ts';
 import { schemaOf } from '../../traces/files/config-schema.ts';
 import { code, page, table } from './markdown.ts';
 
@@ -29,17 +28,6 @@ export function sitePage(): string {
     table(
       ['Setting', 'Meaning'],
       settingRows().map(({ path, meaning }) => [code(path.join('.')), meaning]),
-    ),
-    '## Defaults by release',
-    'A site has the defaults up to [the release that it follows](../upgrading.md#newer-defaults).',
-    table(
-      ['Release', 'Default', 'Before', 'Effect'],
-      DEFAULT_ROWS.map(({ release, name, value, before, effect }) => [
-        release,
-        typeof value === 'boolean' ? '' : code(`${name}=${value}`),
-        before === undefined ? '' : code(String(before)),
-        effect,
-      ]),
     ),
   ]);
 }

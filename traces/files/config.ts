@@ -6,6 +6,7 @@ import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { formOf, MEMBERS, schemaOf } from './config-schema.ts';
 import { parseJson, TOO_DEEP } from './json.ts';
+import { isRemovedOption } from './removed-options.ts';
 
 /**
  * Definitions of configuration options, by name: the scheduler's and the simulator's options, and
@@ -96,6 +97,8 @@ export function parseConfig(
 
 function optionNamed(key: string, where: string, table: OptionTable): Option {
   if (Object.hasOwn(table, key)) return table[key]!;
+  if (isRemovedOption(key))
+    throw new NbosError('config-unknown-key', `${where}: ${key} no longer exists`, 'Leave it out.');
   throw new NbosError(
     'config-unknown-key',
     `${where}: unknown option "${key}"`,

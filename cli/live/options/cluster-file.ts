@@ -10,12 +10,13 @@ import { HeldFile } from '../../../live/files/held-file.ts';
 import { TAKE_GPUS } from '../../../live/gateway/index.ts';
 import { readJson } from '../../../traces/files/config.ts';
 import { makeFolder, writeWholeFile } from '../../../traces/files/output.ts';
+import { fromVersion1, VERSION_1_FIELDS } from './cluster-version-1.ts';
 import { DOCKER_SHAPE } from './docker-options.ts';
 import { ELASTIC_SHAPE } from './elastic-options.ts';
 import { GRANTS_SHAPE } from './grant-options.ts';
 import { SECOND_SHAPE } from './second-gateway.ts';
 
-const CLUSTER_FORMAT = 1;
+export const CLUSTER_FORMAT = 2;
 
 const WORDS = z.array(z.string());
 const HOST = z.strictObject({
@@ -78,17 +79,15 @@ const CLUSTER = z.object({
    */
   invitePort: z.int().min(1).max(65_535).exactOptional(),
   hosts: z.array(HOST),
-  /** the release whose defaults the site follows; absent in files from before 0.6.0 */
-  defaults: z.string().exactOptional(),
-  /** names of the limits and settings that the operator chose, which no default replaces */
-  chosen: WORDS.exactOptional(),
   /** name of a built-in scheduling policy, or absolute path of a policy file */
   policy: z.string().min(1),
-  /** set if `auto` chooses `policy` at each start; 0.3.0 ignores it, and keeps the last choice */
+  /** set if `auto` chooses `policy` at each start */
   isPolicyAuto: z.literal(true).exactOptional(),
+  /** set if the operator has named the policy */
+  isPolicyChosen: z.literal(true).exactOptional(),
   /** scheduler options that override the defaults of the policy and of live systems */
   config: z.record(z.string(), z.unknown()).transform((options) => options as PartialConfig),
-  /** timeouts, sizes and quotas of the gateway and hosts from the operator or the defaults */
+  /** timeouts, sizes and quotas of the gateway and hosts that the operator has set */
   limits: z.record(z.string(), z.number()).default({}),
   /** path of the Python interpreter that runs kernels; '' to search for an interpreter */
   python: z.string(),
@@ -104,15 +103,16 @@ const CLUSTER = z.object({
   hostStores: z.record(z.string(), z.string()).exactOptional(),
   enableFaults: z.boolean(),
   moveEveryCell: z.boolean().default(false),
-  // Sites of older versions gave GPUs to every cell, and go on doing so.
-  takeGpus: z.enum(TAKE_GPUS).default('always'),
+  takeGpus: z.enum(TAKE_GPUS),
   // Defaults to true for files of older versions: they gave every user the whole workspace, so
   // users' files are not in per-user folders.
   sharedWorkspace: z.boolean().default(true),
   traces: WORDS.default([]),
   trustUsers: z.boolean().default(false),
-  /** absent on sites from before 0.4, which may keep a Docker network that is open between users */
-  refusesOpenNetworks: z.literal(true).exactOptional(),
+  /** the gateway that wrote the file, before 0.6.0, started and stopped all hosts as rented ones */
+  areAllHostsRented: z.literal(true).exactOptional(),
+  /** terminals that closed before this time (Unix ms) keep their stored output for `jobDays` */
+  terminalsKeptBefore: z.number().exactOptional(),
   /** container settings; absent if kernels run as plain processes */
   docker: DOCKER_SHAPE.exactOptional(),
   grants: GRANTS_SHAPE.exactOptional(),
@@ -156,7 +156,13 @@ export function readCluster(data: string): ClusterFile | undefined {
   if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0) return undefined;
   const value = readJson(path);
   refuseNewer(path, value, CLUSTER_FORMAT);
-  const parsed = CLUSTER.safeParse(value);
+  const isVersion1 = (value as { v?: unknown } | null)?.v === 1;
+  const changes = isVersion1 && fromVersion1(validated(VERSION_1_FIELDS, value, path), Date.now());
+  return validated(CLUSTER, changes ? { ...value!, ...changes, v: CLUSTER_FORMAT } : value, path);
+}
+
+function validated<T>(schema: z.ZodType<T>, value: unknown, path: string): T {
+  const parsed = schema.safeParse(value);
   if (parsed.success) return parsed.data;
   const { path: member, message } = parsed.error.issues[0]!;
   throw new NbosError(

@@ -19,14 +19,13 @@ export const ELASTIC_SHAPE = z.object({ minHosts: z.int().min(0), command: z.str
 /**
  * Merges the autoscaling settings given for this start into those of the previous start (`before`).
  * `most` is the maximum number of hosts. Returns undefined if autoscaling is off. A site that
- * `isFrugal` rents no host in advance, unless it has none.
+ * rents machines keeps one host by default.
  * @throws NbosError usage
  */
 export function describedElastic(
   given: Settings,
   before: Elastic | undefined,
   max: number,
-  isFrugal = false,
 ): Elastic | undefined {
   const wanted = given['min-hosts'];
   const path = given['provision-command'];
@@ -37,7 +36,7 @@ export function describedElastic(
       `--min-hosts ${wanted}: there are ${max} hosts at most`,
       'Raise --hosts or lower --min-hosts.',
     );
-  const minHosts = Math.min(max, wanted ?? before?.minHosts ?? (isFrugal && command ? 1 : max));
+  const minHosts = Math.min(max, wanted ?? before?.minHosts ?? (command ? 1 : max));
   return minHosts === max && command === '' ? undefined : { minHosts, command };
 }
 

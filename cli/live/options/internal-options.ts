@@ -8,7 +8,7 @@ const NAMES = `
   headerBytes headersMs healthyMs heldBytes heldNotices hostAnswerMs hostBeatMs hostGoneMs hostsMs
   hubAnswers hubQuestions hubWaitMs interruptAgainMs interruptMs keptEntries kernelReplayMessages
   kernelSessions lostQuorumMs majorityMs maxQueued maxStarts maxYields mostBackoffMs
-  mostEntryBytes mostReopenMs outputWaitMs outputWindowBytes patienceShare processLogBytes
+  mostEntryBytes mostReopenMs outputWaitMs outputWindowBytes processLogBytes
   proposeMs providerWaitMs readyWaitMs recordBytes recoveryMs redisCommandMs releaseMs reopenMs
   reopenRoomBytes requestMs restartMs saveMs savesAtOnce schedulerFailures schedulerFailuresMs
   shutdownMs signInAttemptMs signIns sleepsAtOnce slowTurnMs snapshotBytes snapshotEntries

@@ -13,7 +13,6 @@ import {
   LIVE_OPTIONS,
   withOneTimer,
 } from '../../../live/options.ts';
-import { siteDefaults } from '../../../live/site-defaults.ts';
 import { CheckedStore } from '../../../live/stores/checked-store.ts';
 import { KernelStore } from '../../../live/stores/kernel-store.ts';
 import { absoluteStore, openStore } from '../../../live/stores/open-store.ts';
@@ -21,17 +20,18 @@ import { type Seal, sealOf } from '../../../live/stores/seal.ts';
 import { type HostPort, parseAddress, unbracketed } from '../../../live/wire/addresses.ts';
 import { freePort } from '../../../live/wire/free-port.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
+import { withoutRemovedOptions } from '../../../traces/files/removed-options.ts';
 import type { Settings } from '../settings/settings.ts';
 import { ALL_OPTIONS, readSite } from '../settings/site-file.ts';
 import { mergedSection } from '../settings/stored.ts';
-import { type ClusterFile, readCluster } from './cluster-file.ts';
+import { CLUSTER_FORMAT, type ClusterFile, readCluster } from './cluster-file.ts';
 import { describedDocker } from './docker-options.ts';
 import { describedElastic } from './elastic-options.ts';
 import { sharedDevices } from './gpu-options.ts';
 import { describedGrants } from './grant-options.ts';
 import { describedKernelEnv } from './kernel-env.ts';
-import { releaseInForce, withDefaults } from './release-defaults.ts';
 import { describedSecond } from './second-gateway.ts';
+import { sitePolicy } from './site-policy.ts';
 
 /**
  * Loads a policy by name or path, layers options over its defaults and validates the result.
@@ -54,9 +54,9 @@ export const LAPTOP: Settings = {
   policy: AUTO.name,
 };
 const REPLICAS = 3;
-/** Default of --hosts on a site that autoscales or has defaults from before 0.6.0. */
+/** Default of --hosts on a site that autoscales. */
 const MAX_HOSTS = 16;
-/** Default of --hosts on a new site without autoscaling. */
+/** Default of --hosts on a site without autoscaling. */
 const MAX_JOINED_HOSTS = 1_000;
 /** Value of --store that keeps kernel state on the hosts only. */
 export const NO_STORE = 'none';
@@ -73,41 +73,33 @@ export async function describedCluster(given: Settings, data: string): Promise<C
   const hosts = await hostsOf(given, before, link);
   const docker = describedDocker(given, before?.docker);
   const max = Math.max(joins?.most ?? 1, hosts.length);
-  const { rentsForStandbys } = siteDefaults(releaseInForce(given.defaults, before)).limits;
-  const elastic = describedElastic(given, before?.elastic, max, rentsForStandbys === 0);
+  const elastic = describedElastic(given, before?.elastic, max);
   const second = describedSecond(given, before?.second, joins !== undefined && !link.invitePort);
   const options = describedOptions(given);
   const grants = describedGrants(given, before?.grants);
   const checked: Settings = {
     ...given,
     host: given.host && unbracketed(given.host),
-    policy: given.policy && policyPath(given.policy),
+    'take-gpus': describedTakeGpus(given),
     store: describedStore(given.store),
     traces: describedTraces(given),
     'kernel-env': describedKernelEnv(given),
   };
   const top = mergedSection('', checked, before);
-  const choices = {
-    defaults: given.defaults,
-    policy: checked.policy,
-    takeGpus: describedTakeGpus(given),
-    limits: options.limits,
-  };
-  const inForce = withDefaults(choices, before, { ...link, hosts, elastic });
-  consistentLimits(inForce.limits);
-  // Under older defaults, a `gpusPerHost` of 0 would switch off the GPUs of the gateway's own host.
-  if (joins && link.invitePort && given['gpus-per-host'] === undefined)
-    joins.gpusPerHost = inForce.limits['usesAllGpus'] === 1 ? 0 : hosts[0]!.gpus;
+  const limits = { ...withoutRemovedOptions(before?.limits ?? {}).options, ...options.limits };
+  if (joins && link.invitePort && given['gpus-per-host'] === undefined) joins.gpusPerHost = 0;
   return {
     ...top,
-    v: 1,
+    v: CLUSTER_FORMAT,
     workspace: resolve(top.workspace),
     ...(top.jupyterlab && top.jupyterlab !== 'none' && { jupyterlab: resolve(top.jupyterlab) }),
     http: mergedSection('http', checked, before?.http),
     ...link,
     hosts,
-    ...inForce,
-    config: { ...before?.config, ...options.config },
+    ...sitePolicy(given.policy && policyPath(given.policy), before, { ...link, hosts, elastic }),
+    limits: consistentLimits(limits),
+    config: { ...withoutRemovedOptions(before?.config ?? {}).options, ...options.config },
+    ...(before?.terminalsKeptBefore && { terminalsKeptBefore: before.terminalsKeptBefore }),
     ...(joins && before?.hostStores ? { hostStores: before.hostStores } : {}),
     ...(docker === undefined ? {} : { docker }),
     ...(Object.values(grants).some(Boolean) ? { grants } : {}),
@@ -162,9 +154,7 @@ async function describedLink(given: Settings, before: ClusterFile | undefined): 
 function defaultMaxHosts(given: Settings, before: ClusterFile | undefined): number {
   const remembered = before?.joins?.most ?? MAX_JOINED_HOSTS;
   if (remembered !== MAX_JOINED_HOSTS || before?.elastic) return before?.joins?.most ?? MAX_HOSTS;
-  if (describedElastic(given, undefined, remembered) !== undefined) return MAX_HOSTS;
-  const { limits } = siteDefaults(releaseInForce(given.defaults, before));
-  return limits['usesAllGpus'] === 1 || before?.joins ? MAX_JOINED_HOSTS : MAX_HOSTS;
+  return describedElastic(given, undefined, remembered) ? MAX_HOSTS : MAX_JOINED_HOSTS;
 }
 
 /**
@@ -305,8 +295,7 @@ export async function liveConfig(cluster: ClusterFile, load: LoadPolicy): Return
   const loadBufferHosts = policy.defaults.loadBufferHosts ?? given.bufferHosts ?? -1;
   const buffer = elastic === undefined ? {} : { bufferHosts: 0, loadBufferHosts };
   // Any headroom above the load would rent a second machine as soon as the first is full.
-  const isFrugal = Boolean(elastic?.command) && cluster.limits['rentsForStandbys'] === 0;
-  const headroom = isFrugal && { scaleOutFactor: 1, scaleInFactor: 1 };
+  const headroom = Boolean(elastic?.command) && { scaleOutFactor: 1, scaleInFactor: 1 };
   const scaleIntervalMs = policy.defaults.scaleIntervalMs ?? LIVE_ROUND_MS;
   const loaded = await load(name, [
     { replicas: standard, scaleIntervalMs, ...buffer, ...headroom },

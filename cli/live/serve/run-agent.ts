@@ -25,7 +25,6 @@ import { containersOf } from '../options/docker-options.ts';
 import { gpusOf } from '../options/gpu-options.ts';
 import { checkKernelEnv } from '../options/kernel-env.ts';
 import { ownFolders } from '../options/own-folders.ts';
-import { limitsInForce } from '../options/release-defaults.ts';
 import { runtimeFolder } from '../options/runtime-folder.ts';
 import { kernelStoreOf } from '../options/system-options.ts';
 import { workspaceFolder } from '../options/workspace-folder.ts';
@@ -62,13 +61,7 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
   const gateway = { endpoint, key: await publicKeyOf(keysFolder, 'gateway') };
   const { devices = [], gpus: count } = joinable?.devices ? { ...joinable, gpus: undefined } : host;
   const folder = join(data, 'hosts', host.id);
-  const gpus = await gpusOf(
-    { devices, count },
-    cluster.docker,
-    log,
-    limitsInForce(cluster),
-    folder,
-  );
+  const gpus = await gpusOf({ devices, count }, cluster.docker, log, cluster.limits, folder);
   const runtimes = place.runtimes ?? (await runtimesOf(place, gateway.key, gpus.gpuAccess));
   return startAgent({
     host: host.id,
@@ -84,8 +77,8 @@ export async function runAgent(place: AgentPlace): Promise<Agent> {
     asksGrants: true,
     runtimes,
     setup: joinable && runtimes.python ? new Setup(runtimes.python) : undefined,
-    limits: await withoutFailed(limitsInForce(cluster), data, log),
-    openReplica: replicaOpener(limitsInForce(cluster)),
+    limits: await withoutFailed(cluster.limits, data, log),
+    openReplica: replicaOpener(cluster.limits),
     store: await kernelStoreOf(data, cluster),
     log,
   });

@@ -36,6 +36,7 @@ import { sealKeyOf } from '../../../live/stores/seal.ts';
 import { endpointOf } from '../../../live/wire/addresses.ts';
 import type { Nearby } from '../../../live/wire/nearby.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
+import { isRemovedOption, removedOptionsWarnings } from '../../../traces/files/removed-options.ts';
 import { type Arguments, isSet, printNote } from '../../arguments.ts';
 import { clusterOf } from '../cluster-api.ts';
 import { connectText, oneTimeText } from '../inspect/connect-text.ts';
@@ -51,7 +52,6 @@ import { rentalInvitation } from '../options/elastic-options.ts';
 import { changedGrants, checkGrants, withEnvironments } from '../options/grant-options.ts';
 import { labPlaces } from '../options/lab-places.ts';
 import { ownFolders, refuseOwnFolders } from '../options/own-folders.ts';
-import { defaultsOfSite, limitsInForce } from '../options/release-defaults.ts';
 import { signInSettings } from '../options/sign-in.ts';
 import {
   describedCluster,
@@ -110,7 +110,7 @@ export async function runGateway(
   const described = { ...(await describedCluster(given, data)), ...kept };
   refuseOwnFolders(data, described);
   const last = readCluster(data);
-  const inheritsHosts = Boolean(last?.elastic?.command) && last?.defaults === undefined;
+  const removed = Object.keys({ ...last?.limits, ...last?.config }).filter(isRemovedOption);
   const damaged: object[] = [];
   const costs = measuredCosts(data, (fields) => damaged.push(fields));
   const measured = { ...described, config: { ...costs, ...described.config } };
@@ -139,8 +139,7 @@ export async function runGateway(
     const specs = await kernelspecs(described, find, log);
     warnOfWorkspace(described, log);
     const siteNow = start.site && currentSite(start.site);
-    const { sendsOptionsToHosts } = defaultsOfSite(described);
-    const flagOptions = sendsOptionsToHosts && parseSettings(given.set ?? [], ALL_OPTIONS);
+    const flagOptions = parseSettings(given.set ?? [], ALL_OPTIONS);
     const site =
       joins &&
       kept.site &&
@@ -159,13 +158,15 @@ export async function runGateway(
         reloaded,
         refused: [...refused.values()],
       });
-    const warnOfSettings = (): void => {
-      for (const warning of settings().warnings) {
+    const warn = (warnings: readonly string[]): void => {
+      for (const warning of warnings) {
         log.warn(warning);
         printNote(typed, `warning: ${warning}`);
       }
     };
-    warnOfSettings();
+    const remembered = removed.filter((name) => !start.site?.removed.includes(name));
+    warn(removedOptionsWarnings('the settings of the last start', remembered));
+    warn(settings().warnings);
     const unix = await unixOf(data, described);
     const announceLogin = unix && grants.accounts?.localLogin ? offerLogin(unix.own) : undefined;
     const watcher = unix && startCertificateWatcher(given);
@@ -194,11 +195,11 @@ export async function runGateway(
         if (isWritten) rewrite(() => write(cluster), log);
       },
       site,
-      hostOptions: sendsOptionsToHosts ? limitsOfHosts(described.limits) : undefined,
+      hostOptions: limitsOfHosts(described.limits),
       settings,
       elastic: described.elastic && {
         ...described.elastic,
-        inheritsHosts,
+        inheritsHosts: last?.areAllHostsRented === true,
         invitationOf: (secret) => site && rentalInvitation(http.publicUrl, tls?.cert, secret),
       },
       leadership: leadershipOf(described, reached.data, typed, log),
@@ -207,7 +208,7 @@ export async function runGateway(
       policyName: described.policy,
       hasStore: described.store !== NO_STORE,
       config,
-      limits: limitsInForce(described),
+      limits: described.limits,
       httpLimits: described.limits,
       workspace: workspaceOf(described, data, reached),
       labPlaces: labPlaces({ ...described, python }),
@@ -215,7 +216,7 @@ export async function runGateway(
       grants: { settings: () => grants, unix },
       trustUsers: described.trustUsers,
       workloads: workloadsOf(described),
-      refusesOpenNetworks: described.refusesOpenNetworks,
+      terminalsKeptBefore: described.terminalsKeptBefore,
       enableFaults: described.enableFaults,
       moveEveryCell: described.moveEveryCell,
       takeGpus: described.takeGpus,
@@ -246,7 +247,7 @@ export async function runGateway(
       gateway.change(now);
       tls = now.tls ?? tls;
       reloaded = { ...reloaded, ...now.limits };
-      if (now.tls === undefined) warnOfSettings();
+      if (now.tls === undefined) warn(settings().warnings);
     };
     followFiles(given, log, reload, refused, undefined, watcher);
     const joinsAt =

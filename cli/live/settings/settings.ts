@@ -1,5 +1,4 @@
 import { STANDARD_DOCKER } from '../../../live/agent/container/docker-settings.ts';
-import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
 
 /**
  * The table of all settings of a live system. Flags, the site file, its JSON Schema, the
@@ -192,14 +191,9 @@ export const GATEWAY = {
     "Python environment whose JupyterLab is served at /lab, or none (default: the kernels', or that on the PATH)",
     { whenDeleted: '', stored: 'jupyterlab' },
   ),
-  defaults: setting(
-    'text',
-    'release whose defaults the site follows (default: the release that created the site)',
-    { stored: 'defaults' },
-  ),
   policy: setting(
     'nameOrPath',
-    'name of a policy, or path of a .ts or .js file; a new site with real GPUs gets auto',
+    'name of a policy, or path of a .ts or .js file; a site with real GPUs gets auto',
     {
       default: 'notebookos',
       stored: 'policy',
@@ -216,7 +210,7 @@ export const GATEWAY = {
   ),
   'min-hosts': setting(
     'count',
-    'minimum number of hosts, with autoscaling (default: all; 1 if a new site rents)',
+    'minimum number of hosts, with autoscaling (default: all; 1 if the site rents)',
     {
       stored: 'elastic.minHosts',
     },
@@ -228,8 +222,8 @@ export const GATEWAY = {
   'gpu-device': setting('texts', GPU_DEVICE),
   'take-gpus': setting(
     'text',
-    'when cells take GPUs: when-needed, always (sites from before 0.4), or auto: when-needed if GPUs are real',
-    { default: NEWEST_DEFAULTS.takeGpus, stored: 'takeGpus' },
+    'when cells take GPUs: when-needed, always, or auto: when-needed if GPUs are real',
+    { default: 'auto', stored: 'takeGpus' },
   ),
   'kernel-spec': setting('text', 'kernelspec for clients that name none', { stored: 'kernelSpec' }),
   'shared-workspace': setting(

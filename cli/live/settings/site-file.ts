@@ -7,6 +7,7 @@ import { GRANT_SECTIONS } from '../../../live/grants/settings.ts';
 import { LIVE_OPTIONS } from '../../../live/options.ts';
 import { bracketed, isWildcard, parseAddress } from '../../../live/wire/addresses.ts';
 import { parseConfig, readJson } from '../../../traces/files/config.ts';
+import { withoutRemovedOptions } from '../../../traces/files/removed-options.ts';
 import { type Arguments, textOf } from '../../arguments.ts';
 import { settingsOf } from './flags.ts';
 import { siteSchema } from './schema.ts';
@@ -36,6 +37,8 @@ export interface Site {
   grants: Pick<Content, keyof typeof GRANT_SECTIONS>;
   /** the scheduler options, timeouts and other limits that the site file sets */
   options: PartialConfig;
+  /** the options and settings in the file that no longer exist */
+  removed: string[];
   /** false if the file contains only `options` (scheduler options and limits) */
   hasSettings: boolean;
   /** the site file's JSON with its relative paths made absolute, for sending to joining hosts */
@@ -49,9 +52,10 @@ export const ALL_OPTIONS = { ...OPTIONS, ...LIVE_OPTIONS };
  * @throws NbosError file-not-found, file-corrupt, config-unknown-key, config-bad-value
  */
 export function readSite(file: string): Site {
-  const content = readJson(file);
-  if (typeof content !== 'object' || content === null || Array.isArray(content))
+  const json = readJson(file);
+  if (typeof json !== 'object' || json === null || Array.isArray(json))
     throw new NbosError('config-bad-value', `${file}: expected an object of options`);
+  const { content, removed } = withoutRemovedSettings(json as Record<string, unknown>);
   const path = resolve(file);
   const schema = siteSchema(dirname(path));
   const part = (isWanted: (key: string) => boolean) =>
@@ -72,9 +76,20 @@ export function readSite(file: string): Site {
     hosts: { ...shared, ...linkTo(gateway), ...sectionOf(AGENT, data.agents) },
     grants: data,
     options: parseConfig(part(isOption), file, ALL_OPTIONS),
+    removed,
     hasSettings: Object.keys(data).length > 0,
     portable: { ...content, ...Object.fromEntries(withPaths) },
   };
+}
+
+function withoutRemovedSettings(json: Record<string, unknown>): {
+  content: Record<string, unknown>;
+  removed: string[];
+} {
+  const { options: content, removed } = withoutRemovedOptions(json);
+  const { defaults, ...gateway } = Object(content['gateway']);
+  if (defaults === undefined) return { content, removed };
+  return { content: { ...content, gateway }, removed: [...removed, 'gateway.defaults'] };
 }
 
 /** Converts a validated section of the site file to settings keyed by flag name. */

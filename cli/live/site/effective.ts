@@ -5,11 +5,11 @@ import type { Option } from '../../../core/config/option.ts';
 import type { Config } from '../../../core/config/options.ts';
 import type { EffectiveSetting, EffectiveSettings } from '../../../live/api/admin-types.ts';
 import { QUOTAS } from '../../../live/api/quotas.ts';
-import { DEPRECATED_OPTIONS, type GivenLimits } from '../../../live/options.ts';
+import type { GivenLimits } from '../../../live/options.ts';
 import { bracketed } from '../../../live/wire/addresses.ts';
 import { parseSettings } from '../../../traces/files/config.ts';
+import { removedOptionsWarnings } from '../../../traces/files/removed-options.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
-import { defaultsOfSite, limitsInForce, newerDefaults } from '../options/release-defaults.ts';
 import { SIMULATOR_OPTIONS } from '../options/simulator-options.ts';
 import {
   AGENT,
@@ -74,7 +74,10 @@ const REMEMBERED =
  * example about changes that need a restart or settings that have no effect.
  */
 export function effectiveSettings(inForce: InForce): EffectiveSettings {
-  const warnings: string[] = [...(inForce.refused ?? [])];
+  const warnings: string[] = [
+    ...(inForce.refused ?? []),
+    ...removedOptionsWarnings('the site file', inForce.site?.removed ?? []),
+  ];
   const warn = (name: string, text: string): void => void warnings.push(`${name} ${text}`);
   const settings = [
     ...settingRows(inForce, (name, text) => warn(siteNameOf(name) ?? name, text)),
@@ -82,8 +85,7 @@ export function effectiveSettings(inForce: InForce): EffectiveSettings {
     ...grantRows(inForce),
     ...optionRows(inForce, warn).map((row) => ({ ...row, siteName: row.name })),
   ];
-  const newer = newerDefaults(inForce.cluster);
-  return { settings, warnings, ...(newer && { newerDefaults: newer }) };
+  return { settings, warnings };
 }
 
 type Warn = (name: string, text: string) => void;
@@ -173,7 +175,7 @@ function withoutCredentials(value: unknown): unknown {
 function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
   const { start, cluster, config, site, reloaded } = inForce;
   const stored: Record<string, unknown> = { ...cluster.limits, ...cluster.config };
-  const used: Record<string, unknown> = { ...limitsInForce(cluster), ...config };
+  const used: Record<string, unknown> = { ...cluster.limits, ...config };
   const flags = parseSettings(start.given.set ?? [], ALL_OPTIONS);
   const inFile: Record<string, unknown> = site?.options ?? {};
   return Object.entries(ALL_OPTIONS).flatMap(([name, option]): EffectiveSetting[] => {
@@ -197,9 +199,7 @@ function optionRows(inForce: InForce, warn: Warn): EffectiveSetting[] {
       return [{ name, value, from: 'default' }];
     }
     const from = name in flags ? 'flag' : isInFile ? 'site file' : 'remembered';
-    if (from === 'remembered' && value === defaultsOfSite(cluster).limits[name])
-      return [{ name, value, from: 'default' }];
-    if (from === 'remembered' && (SIMULATOR_OPTIONS.has(name) || name in DEPRECATED_OPTIONS)) {
+    if (from === 'remembered' && SIMULATOR_OPTIONS.has(name)) {
       const remedy = `To forget it, start once with --set ${name}=${flagValue(option.default)}`;
       warnIfNeverUsed(name, value, (_, text) => warn(name, `${text}. ${remedy}`));
       return [{ name, value, from }];
@@ -219,11 +219,9 @@ function isDefaultOf(name: string, value: unknown): boolean {
   return isDeepStrictEqual(value, (ALL_OPTIONS as Record<string, Option>)[name]!.default);
 }
 
-/** Warns if an option is deprecated or is the simulator's. */
+/** Warns if an option is the simulator's. */
 export function warnIfNeverUsed(name: string, value: unknown, warn: Warn): void {
-  if (isDefaultOf(name, value)) return;
-  if (name in DEPRECATED_OPTIONS) warn(name, 'is deprecated and has no effect');
-  if (SIMULATOR_OPTIONS.has(name))
+  if (SIMULATOR_OPTIONS.has(name) && !isDefaultOf(name, value))
     warn(name, 'has no effect on a live site: only the simulator reads it');
 }
 

@@ -1,11 +1,5 @@
-import { type GivenLimits, isReadForEachReplica, limitsOfHosts } from '../../../live/options.ts';
-import { siteDefaults } from '../../../live/site-defaults.ts';
-
-/**
- * The limits that apply unless the gateway sends a value. The gateway sends each newer default that
- * its site has adopted, so all other limits have their oldest default.
- */
-const UNLESS_SENT = limitsOfHosts(siteDefaults('0.3.0').overrides);
+import { type GivenLimits, isReadForEachReplica } from '../../../live/options.ts';
+import { isRemovedOption } from '../../../traces/files/removed-options.ts';
 
 /** The limits of a host that has joined: its own flags and site file, over the gateway's. */
 export class HostLimits {
@@ -17,7 +11,7 @@ export class HostLimits {
   /** `stored` is what the gateway sent before this start. */
   constructor(own: GivenLimits, stored: GivenLimits = {}) {
     this.#own = own;
-    this.atStart = { ...UNLESS_SENT, ...stored, ...own };
+    this.atStart = { ...stored, ...own };
     this.#current = this.atStart;
   }
 
@@ -29,10 +23,10 @@ export class HostLimits {
   /** Takes the gateway's limits. Returns the names of changed ones that need a restart. */
   update(ofGateway: GivenLimits = {}): string[] {
     const before = this.#current;
-    const now = { ...UNLESS_SENT, ...ofGateway, ...this.#own };
+    const now = { ...ofGateway, ...this.#own };
     this.#current = now;
     return Object.keys({ ...before, ...now })
       .filter((name) => now[name] !== before[name] && now[name] !== this.atStart[name])
-      .filter((name) => !isReadForEachReplica(name));
+      .filter((name) => !isReadForEachReplica(name) && !isRemovedOption(name));
   }
 }

@@ -9,7 +9,6 @@ import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { GpuParameters } from '../supervisor/runner.ts';
 import type { Changes, CollectOptions } from './changes.ts';
 import type { ReplicaLimits } from './options.ts';
-import { NO_GPU_SYNC_LIMIT_MB } from './options.ts';
 import type { KernelTable } from './state-table.ts';
 import type { Verifier } from './verifier.ts';
 
@@ -35,8 +34,6 @@ export class Backlog {
   readonly #deps: BacklogDependencies;
   /** Duration of the last save of a lagging state. */
   #saveMs = 0;
-  /** Whether a cell has cancelled the last save of a large GPU state, or may still cancel it. */
-  #wasCutShort = false;
   /** Total running time of cells since the last save of a lagging state began. */
   #ranMs = 0;
   #lastCellAt = 0;
@@ -72,15 +69,11 @@ export class Backlog {
   }
 
   #forGpus(gpus: readonly number[], earlierNotes: readonly string[]): GpuParameters {
-    const { devices, limits, table } = this.#deps;
+    const { devices, limits } = this.#deps;
     const { devices: shown, ...spare } = devices.shown(gpus);
     const notes = [...earlierNotes, ...this.#lostCells()];
     if (devices.open === undefined && notes.length === 0) return { devices: shown };
-    // If the kernel's process ends after each cell, all GPU state must be saved before the reply.
-    const hasNoLimit = table.log.meta?.visits || limits.gpuSyncMb >= NO_GPU_SYNC_LIMIT_MB;
-    const later = hasNoLimit ? {} : { syncBytes: limits.gpuSyncMb * MB };
     const copyBytes = devices.copyMb * Math.max(1, shown.length) * MB;
-    const saveAfterMs = this.#saveAfterMs;
     const sharing = devices.open && {
       isMetered: devices.isMetered(),
       isShared: devices.isShared(),
@@ -88,7 +81,7 @@ export class Backlog {
     };
     return {
       devices: shown,
-      cards: { ...spare, ...later, ...sharing, copyBytes, saveAfterMs, notes },
+      cards: { ...spare, ...sharing, copyBytes, notes },
     };
   }
 
@@ -160,14 +153,6 @@ export class Backlog {
     if (isSaved || insistMs > 0) this.#neededMs = 2 * (now() - from);
     if (isSaved && this.#lagsSince !== undefined) this.#lagsSince = Math.max(this.#lagsSince, from);
     return isSaved;
-  }
-
-  /** How long a cell must run before saving a large state is worth the time. */
-  get #saveAfterMs(): number {
-    const { gpuSaveFreeMs, saveShare } = this.#deps.limits;
-    if (this.#insistMs > 0 || (this.#saveMs <= gpuSaveFreeMs && !this.#wasCutShort)) return 0;
-    const earnedAfterMs = Math.min(this.#saveMs / saveShare, Number.MAX_SAFE_INTEGER);
-    return Math.max(0, earnedAfterMs - this.#ranMs);
   }
 
   /**
@@ -254,10 +239,8 @@ export class Backlog {
   async #timed(saved: Promise<boolean>, copyMs: number): Promise<void> {
     const from = this.#deps.now();
     this.#ranMs = 0;
-    // Assume cancellation for now: the next cell reads these fields before this save returns.
-    this.#wasCutShort = this.#deps.changes.mayLag;
     this.#saveMs = Math.max(this.#saveMs, copyMs);
-    this.#wasCutShort = !(await saved);
+    await saved;
     this.#saveMs = copyMs + this.#deps.now() - from;
   }
 }

@@ -112,9 +112,8 @@ export class Changes {
   /** Whether the kernel's saving may lag behind its cells, even without state on a GPU. */
   get mayLag(): boolean {
     const { limits, table } = this.#deps;
-    const { replicas = 1, visits, sessionType } = table.log.meta ?? {};
-    const isAllowed = limits.saveWithCellMs > 0 && replicas <= limits.lagReplicas;
-    return isAllowed && !visits && sessionType !== JOB_SESSION;
+    const { visits, sessionType } = table.log.meta ?? {};
+    return limits.saveWithCellMs > 0 && !visits && sessionType !== JOB_SESSION;
   }
 
   /** Whether the latest check found that no thread or child of the user had run. */

@@ -5,12 +5,6 @@ import { GROUP_LIMITS, type GroupLimits, type Logger } from '../raft/options.ts'
 import { SUPERVISOR, SUPERVISOR_LIMITS } from '../supervisor/options.ts';
 import type { SupervisorDependencies } from '../supervisor/runner.ts';
 
-/**
- * A `gpuSyncMb` of this value or more means no size limit: saving GPU state is then deferred only
- * because of the time that it takes.
- */
-export const NO_GPU_SYNC_LIMIT_MB = 1_000_000;
-
 const KERNEL = {
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
   collectEveryMs: [2_000, 'interval of recording changes while threads or timers run'],
@@ -48,7 +42,6 @@ const KERNEL = {
     'most that saving adds to a short cell; more is saved in a pause; 0: no limit',
     OR_ZERO,
   ],
-  lagReplicas: [5, 'most replicas of a kernel to which saveWithCellMs applies'],
   slowSaveMs: [
     5_000,
     'a save in a pause that takes longer is repeated only within saveShare, or after saveIdleMs; 0: in every pause',
@@ -57,16 +50,6 @@ const KERNEL = {
   maxLagMs: [
     300_000,
     'time without a long enough pause after which such a kernel is saved although a cell waits',
-  ],
-  gpuSyncMb: [
-    NO_GPU_SYNC_LIMIT_MB,
-    'most GPU state that is saved before its cell replies; more is saved after the lease',
-    OR_ZERO,
-  ],
-  gpuSaveFreeMs: [
-    5_000,
-    'GPU state that is saved within this time is saved after every cell',
-    OR_ZERO,
   ],
 } as const;
 

@@ -1,4 +1,4 @@
-import { type GracePeriod, gracePeriodMs } from '../../log/grace-period.ts';
+import type { GracePeriod } from '../../log/grace-period.ts';
 import type { Peers } from '../ports.ts';
 
 export interface FenceLimits {
@@ -26,10 +26,10 @@ export class Fence {
     this.#limits = limits;
   }
 
-  /** The silence after which the cell pauses; undefined if that grows with its running time. */
-  get fixedPauseMs(): number | undefined {
+  /** The silence after which the cell pauses. */
+  get pauseAfterMs(): number {
     const { gracePeriod, marginMs } = this.#limits;
-    return gracePeriod.share === 0 ? gracePeriod.leastMs - marginMs : undefined;
+    return gracePeriod.leastMs - marginMs;
   }
 
   get paused(): boolean {
@@ -38,11 +38,10 @@ export class Fence {
 
   /**
    * Says whether to pause or resume the cell now. `silentMs` is how long this host has been
-   * isolated (see `silenceOf`), and `ranMs` how long the cell has run.
+   * isolated (see `silenceOf`).
    */
-  check(now: number, silentMs: number, ranMs: number): 'pause' | 'resume' | undefined {
-    const { gracePeriod, marginMs, contactMs } = this.#limits;
-    if (silentMs > gracePeriodMs(gracePeriod, ranMs - silentMs) - marginMs) {
+  check(now: number, silentMs: number): 'pause' | 'resume' | undefined {
+    if (silentMs > this.pauseAfterMs) {
       this.#backAt = undefined;
       if (this.#isPaused) return undefined;
       this.#isPaused = true;
@@ -52,7 +51,7 @@ export class Fence {
     // Delay the resume, so that this host first learns if the cell was aborted while it was cut
     // off.
     this.#backAt ??= now;
-    if (now - this.#backAt < contactMs) return undefined;
+    if (now - this.#backAt < this.#limits.contactMs) return undefined;
     this.reset();
     return 'resume';
   }

@@ -328,7 +328,7 @@ export class Supervisor {
         attempt,
         count,
         request: cell.submit,
-        maxStallMs: cell.fence.fixedPauseMs,
+        maxStallMs: cell.fence.pauseAfterMs,
         ...gpus,
         ...(isOnDemand(cell) && { cards: { ...gpus.cards, onDemand: true } }),
         ...(isReturn(cell.submit) && { cards: { ...gpus.cards, isUnseen: true } }),

@@ -5,7 +5,7 @@ import { hasRoomToAdopt } from '../../../core/state/room-to-adopt.ts';
 import { inBackground } from '../../async/background.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import type { StartEntry } from '../../log/entries.ts';
-import { ENDLESS_GRACE } from '../../log/grace-period.ts';
+import { ENDLESS_GRACE, gracePeriodOf } from '../../log/grace-period.ts';
 import { ALL_LOST, asSaved, lossesOf } from '../../log/losses.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import type { AgentNotice, AppliedEntry } from '../../wire/messages.ts';
@@ -25,7 +25,6 @@ import {
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { cellKey } from '../kernels/line.ts';
 import { fairShareFieldsOf } from '../kernels/request.ts';
-import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
 import type { Allowance } from './allowance.ts';
 import { executionOf, isSuspended, submittedAtOf } from './core-terms.ts';
@@ -183,7 +182,7 @@ export class Cells {
     const cell = kernel.cells.get(start.cell);
     const host = hosts.get(kernel.members.get(start.executor)?.host ?? '');
     const waits = cell !== undefined && !couldContinueElsewhere(hosts, kernel, cell, host);
-    const patience = waits ? ENDLESS_GRACE : gracePeriodOf(limits);
+    const patience = waits ? ENDLESS_GRACE : gracePeriodOf(limits.patienceLeastMs);
     if (cell !== undefined) cell.patience = patience;
     const claim =
       cell && claimForHost(loop.core.state, executionOf(loop, cell), this.#options.table);

@@ -23,7 +23,7 @@ const FAILURE_CHARS = 300;
 const UNKNOWN_HOST_MS = 60_000;
 
 export interface HostsOptions
-  extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs' | 'usesAllGpus'> {
+  extends Pick<GatewayLimits, 'unsteadyMs' | 'unsteadyWaitMs' | 'unsteadyMostMs'> {
   loop: CoreLoop;
   links: Agents;
   log: Logger;
@@ -399,7 +399,7 @@ export class Hosts {
 
   /** Puts a connected, unused host into service, unless the site is at its limit of hosts. */
   offer(host: LiveHost): void {
-    const { loop, expected, events, usesAllGpus } = this.#options;
+    const { loop, expected, events } = this.#options;
     // The `host-up` of another host may have re-entered `match` and taken this host.
     if (this.#closed || host.number !== -1) return;
     if (this.#wanted.length === 0 && this.#hasRoom)
@@ -425,7 +425,7 @@ export class Hosts {
     // On a site that rents, `gpusPerHost` is the size of the rented machines.
     const isLimited = state.config.fixed && state.config.gpusPerHost > 0;
     const requested = state.hostTypes[state.hosts[number]!.type]!;
-    const lendsAll = isOwn && usesAllGpus === 1 && !isLimited;
+    const lendsAll = isOwn && !isLimited;
     const described = describedType(state, requested, host.hello!, lendsAll);
     host.gpuLabel = described?.gpuLabel;
     loop.post({

@@ -58,8 +58,8 @@ export class Provisioning {
       mismatchOf: (id, type) => this.#mismatchOf(id, type),
       expect: (id) => hosts.expect(id),
       givenBack: (id) => {
-        // A drain ends with its rented machine. Sites with older defaults keep the host id drained.
-        if (drains.has(id) && !this.rentsForStandbys) drains.end(hosts.get(id)!);
+        // A drain ends with its rented machine.
+        if (drains.has(id) && this.startsHosts) drains.end(hosts.get(id)!);
       },
       until: (holds, signal) => options.waiters.until(holds, undefined, signal),
       described: () =>
@@ -107,13 +107,12 @@ export class Provisioning {
    * machine were kept, the waiting cell would rent further machines up to the limit.
    */
   #mismatchOf(id: string, name: string | undefined): string {
-    const { hosts, loop, limits } = this.#options;
+    const { hosts, loop } = this.#options;
     const { gpuType = '' } =
       loop.core.state.config.hostTypes.find((each) => each.name === name) ?? {};
     const hello = hosts.get(id)?.hello;
     const real = hello && gpuListOf(hello);
-    // Sites with defaults from before 0.6.0 accept a rented machine whatever GPUs it has.
-    if (limits.usesAllGpus === 0 || isLabel(gpuType)) return '';
+    if (isLabel(gpuType)) return '';
     if (!real || matchingGpus(real, gpuType) !== 0) return '';
     return `${id} has ${gpuListText(real)}, but hostTypes promises ${gpuType} for "${name}"`;
   }
@@ -128,21 +127,13 @@ export class Provisioning {
     return this.rentals ? this.rentals.get(id) === undefined : this.#provisioner === undefined;
   }
 
-  get rentsForStandbys(): boolean {
-    return !this.startsHosts || this.#options.limits.rentsForStandbys === 1;
-  }
-
   /** The number of further hosts that a new kernel can expect for its standby replicas. */
   get spareHosts(): number {
-    if (this.#provisioner === undefined || !this.rentsForStandbys) return 0;
-    const canRent = this.startsHosts && !this.rentals?.stoppedText;
+    if (this.#provisioner === undefined || this.startsHosts) return 0;
     const { hosts } = this.#options;
-    const unused = hosts
+    return hosts
       .all()
-      .filter((host) => host.number === -1 && hosts.isHeard(host.id) && this.accepts(host));
-    return (
-      unused.length + (canRent ? this.#silent().filter((id) => !hosts.get(id)?.isLost).length : 0)
-    );
+      .filter((host) => host.number === -1 && hosts.isHeard(host.id) && this.accepts(host)).length;
   }
 
   /** Whether the host may be given work. */

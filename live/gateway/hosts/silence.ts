@@ -1,12 +1,10 @@
 import { counted } from '../../../core/text.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
-import { gracePeriodMs } from '../../log/grace-period.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import { graceMsOf, sitsOutOutage } from '../kernels/lifecycle/away.ts';
 import { hasRetries } from '../kernels/request.ts';
-import { gracePeriodOf } from '../limits.ts';
 import type { Uses } from '../shared.ts';
 import type { Hosts, LiveHost } from './hosts.ts';
 
@@ -30,9 +28,9 @@ export function waitMsFor(
   const runsHere = running?.state === 'running' && running.executor === member.member;
   // A per-cell kernel's run ends with its container, so the site's only host keeps that.
   if (runsHere && kernel.isPerCell && hosts.isOneServer) return Number.POSITIVE_INFINITY;
-  if (!runsHere) return gracePeriodMs(gracePeriodOf(limits), 0);
+  if (!runsHere) return limits.patienceLeastMs;
   const silentSince = loop.now() - silentMs;
-  const pausedMs = graceMsOf(running, limits, silentSince - running.startedAt);
+  const pausedMs = graceMsOf(running, limits);
   const isDead = hosts.get(member.host)?.hasHungUp || member.isExpiring;
   // An interrupt that was sent with the last heartbeat has not arrived either.
   const waits = !isDead && sitsOutOutage(kernel, silentSince - limits.beatMs);

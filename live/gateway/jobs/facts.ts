@@ -1,13 +1,11 @@
 import { JOB_SESSION } from '../../api/job-types.ts';
 import type { AbortReason } from '../../log/entries.ts';
-import { gracePeriodMs } from '../../log/grace-period.ts';
 import { isSuspended } from '../cells/core-terms.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import { cellKey } from '../kernels/line.ts';
-import { gracePeriodOf } from '../limits.ts';
 import { EXITED } from './job-cell.ts';
 import type { JobRecord } from './record.ts';
 import type { Absence, KernelFacts, Outcome } from './state.ts';
@@ -61,10 +59,7 @@ export function factsOf(controlPlane: ControlPlane, record: JobRecord): KernelFa
   if (kernel?.isRetained || (table.wasRemoved(record.kernel) && !record.isHeld))
     return { is: 'removed' };
   if (kernel === undefined) {
-    const ranMs = Math.max(0, loop.epochMs - (record.startedAt ?? loop.epochMs));
-    const graceMs =
-      limits.majorityMs +
-      Math.max(limits.outageWaitMs, gracePeriodMs(gracePeriodOf(limits), ranMs));
+    const graceMs = limits.majorityMs + Math.max(limits.outageWaitMs, limits.patienceLeastMs);
     return { is: 'unknown', graceMs, away: absenceOf(controlPlane, record.host, true) };
   }
   const lost = [...kernel.members.values()].find((member) => {

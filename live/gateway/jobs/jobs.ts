@@ -35,6 +35,8 @@ export interface JobsOptions {
   users: Pick<Users, 'nameFor' | 'hasLeft'>;
   locate: Locate;
   isWorkspaceFull: () => boolean;
+  /** terminals that closed before this time (Unix ms) keep their stored output for `jobDays` */
+  terminalsKeptBefore?: number | undefined;
   log: Logger;
 }
 
@@ -113,8 +115,7 @@ export class Jobs {
   /** Whether `user`, who can see the job, may also read its output. */
   mayRead({ record }: Job, user: User): boolean {
     const isClosed = rulesOf(record).group === 'terminals' && (record.end || record.isHungUp);
-    const isKept = this.#options.controlPlane.limits.keptTerminals > 0;
-    return !isClosed || isKept || record.user.id === user.id;
+    return !isClosed || record.user.id === user.id;
   }
 
   /**
@@ -210,12 +211,12 @@ export class Jobs {
   }
 
   #check(): void {
-    const { controlPlane, users, log } = this.#options;
+    const { controlPlane, users, log, terminalsKeptBefore } = this.#options;
     const all = (): Job[] => [...this.#jobs.values()];
     if (this.#parts.store.isFailing) this.#parts.store.changed();
     try {
       this.#delete(all().filter(({ record }) => users.hasLeft(record.user.id)));
-      this.#delete(expired(all(), controlPlane.limits));
+      this.#delete(expired(all(), controlPlane.limits, terminalsKeptBefore));
       trimLogs(all(), controlPlane.limits, this.#diskBytes);
     } catch (err) {
       log.error({ err }, 'old jobs were not deleted');

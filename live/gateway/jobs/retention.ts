@@ -17,10 +17,14 @@ function oldestFirst(jobs: readonly Job[]): Job[] {
 }
 
 /** The finished jobs that are too old, or beyond the limits for their user. */
-export function expired(all: readonly Job[], limits: GatewayLimits): Job[] {
+export function expired(
+  all: readonly Job[],
+  limits: GatewayLimits,
+  terminalsKeptBefore = 0,
+): Job[] {
   const kept = new Map<string, { jobs: number; bytes: number }>();
   const newestFirst = oldestFirst(all.filter(({ isOver }) => isOver)).reverse();
-  const max = { jobs: maxJobs(limits), terminals: limits.keptTerminals, tools: 0 };
+  const max = maxJobs(limits);
   return newestFirst.filter(({ record, output }) => {
     const { group, unseenMs } = rulesOf(record);
     const key = `${group} ${record.user.id}`;
@@ -28,8 +32,9 @@ export function expired(all: readonly Job[], limits: GatewayLimits): Job[] {
     kept.set(key, { jobs: jobs + 1, bytes: bytes + output.bytes });
     const ageMs = Date.now() - record.end!.at;
     if (ageMs > limits.jobDays * DAY_MS || bytes >= limits.userJobLogsMb * 1e6) return true;
-    if (max[group] > 0) return jobs >= max[group];
-    return jobs >= max.jobs || ageMs > Math.max(LAST_OUTPUT_MS, record.closedFor ? unseenMs : 0);
+    if (group === 'terminals' && record.end!.at < terminalsKeptBefore) return false;
+    if (group === 'jobs' && max > 0) return jobs >= max;
+    return jobs >= max || ageMs > Math.max(LAST_OUTPUT_MS, record.closedFor ? unseenMs : 0);
   });
 }
 

@@ -8,12 +8,12 @@ import type { JobRecord, JobRequest } from './record.ts';
  * asks for whole GPUs, but JupyterLab's terminal has no other way to ask for one.
  */
 export function sharesGpu(
-  { limits, loop }: ControlPlane,
+  { loop }: ControlPlane,
   request: JobRequest & Pick<JobRecord, 'labName'>,
   gpus: number,
 ): boolean {
   const { sharesGpus, memory, hosts } = loop.core.state;
-  const mayShare = sharesGpus && memory.sharesJobs && limits.jobsShareGpus !== 0;
+  const mayShare = sharesGpus && memory.sharesJobs;
   if (!mayShare || gpus === 0 || gpus > 1) return false;
   // A terminal that shares may stay for weeks, which it must not do on a GPU that is lent whole.
   if (request.labName !== undefined)

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { Periodic } from '../../async/periodic.ts';
+import { allHeldBy } from '../../log/losses.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { Reconciler } from '../cells/reconcile.ts';
@@ -13,7 +14,6 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { View } from '../kernels/lifecycle/context.ts';
 import type { LifeEffect, LifeEvent, Outcome } from '../kernels/lifecycle/events.ts';
-import { sleepObstacles } from '../kernels/lifecycle/sleep-cause.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { step } from '../kernels/lifecycle/step.ts';
 import type { Uses } from '../shared.ts';
@@ -128,7 +128,7 @@ export class LifecycleRunner {
   #hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
     const why = whyAwake(kernel);
     if (why !== '') throw new NbosError('change-refused', why);
-    const held = sleepObstacles(kernel, this.#view.limits);
+    const held = allHeldBy(kernel.report);
     if ((held !== '' || kernel.isUnverified) && !force)
       throw new NbosError(
         'change-refused',
@@ -166,7 +166,7 @@ export class LifecycleRunner {
         'a process of the kernel is still starting, or moving to another host',
         'The kernel hibernates after that, unless a cell runs first.',
       );
-    const held = force ? '' : sleepObstacles(kernel, limits);
+    const held = force ? '' : allHeldBy(kernel.report);
     throw (
       kernel.members.get(kernel.executor)?.rest.refusal ??
       new NbosError('change-refused', `the kernel stays awake: ${held || 'it was used meanwhile'}`)

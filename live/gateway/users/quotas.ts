@@ -123,8 +123,7 @@ export class Quotas {
 
   /** The total GPUs that the user's kernels were started with, in thousandths, if they count. */
   #startedGpuMillis(name: string): number {
-    const { limits, loop } = this.#options;
-    if (limits.gpuQuotaCountsKernels === 0 && !loop.core.state.reserves) return 0;
+    if (!this.#options.loop.core.state.reserves) return 0;
     let sum = 0;
     for (const { meta, isRetained } of this.#options.table)
       if (meta.userId === name && !isRetained) sum += meta.need.gpuMillis;

@@ -1,5 +1,3 @@
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { ICC_OPTION } from '../../../live/grants/network.ts';
@@ -60,28 +58,12 @@ testWithPart(test, missing, 'the advised network keeps users apart', async () =>
   assert.match(await visitAnn(), /^TimeoutError/);
 });
 
-testWithPart(
-  test,
-  missing,
-  'an open network gets no second user, except on an older site',
-  async () => {
-    site = new Site();
-    await start('open');
-    const { status, body } = await site.ask('admin', 'POST', '/nbos/tokens', { name: 'ann' });
-    assert.is(status, 403);
-    assert.match(body.hint, `docker network create -o ${ICC_OPTION}=false`);
-
-    const cluster = JSON.parse(readFileSync(join(site.system.data, 'cluster.json'), 'utf8'));
-    await site.stop();
-    site = new Site();
-    for (const newer of ['site', 'refusesOpenNetworks', 'defaults', 'chosen'])
-      delete cluster[newer];
-    const older = JSON.stringify(cluster);
-    writeFileSync(join(site.make('data', 0, 0, 0o700), 'cluster.json'), older);
-    await start('open');
-    assert.match(await visitAnn(), 'reached');
-    assert.match(site.system.output, 'does not keep containers apart');
-  },
-);
+testWithPart(test, missing, 'an open network gets no second user', async () => {
+  site = new Site();
+  await start('open');
+  const { status, body } = await site.ask('admin', 'POST', '/nbos/tokens', { name: 'ann' });
+  assert.is(status, 403);
+  assert.match(body.hint, `docker network create -o ${ICC_OPTION}=false`);
+});
 
 test.run();

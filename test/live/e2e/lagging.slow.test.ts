@@ -251,7 +251,7 @@ onSite(
 
 for (const [what, words] of [
   ['on a site without saveWithCellMs', [...ONE_HOST, '--set', 'saveWithCellMs=0']],
-  ['with three replicas on an older site', ['--hosts', '3', '--set', 'lagReplicas=1']],
+  ['with three replicas too', ['--hosts', '3', '--set', 'saveWithCellMs=0']],
 ] as const)
   onSite(`${what}, large state is saved with its cell`, [...words, ...NO_PAUSES], async (site) => {
     const notebook = await site.open();

@@ -13,7 +13,6 @@ import type { StateFile } from '../../../live/gateway/state-file.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
 import { withOneTimer } from '../../../live/options.ts';
-import { type DefaultsRelease, NEWEST_RELEASE, siteDefaults } from '../../../live/site-defaults.ts';
 import type { StoredKernel } from '../../../live/wire/messages.ts';
 import { isTimeVirtual } from '../../virtual-time.ts';
 import { FakeAgents } from './fake-agents.ts';
@@ -45,8 +44,6 @@ export interface KitOptions {
   hosts?: number;
   /** interval of the agents' heartbeats */
   heartbeatMs?: number;
-  /** only for a test about the defaults of an older release */
-  defaults?: DefaultsRelease;
   config?: PartialConfig;
   limits?: Partial<GatewayLimits>;
   witness?: ControlPlaneOptions['witness'];
@@ -85,14 +82,12 @@ export function newControlPlane(
 /** The same, with the options by name. */
 export function controlPlaneOver(agents: FakeAgents, options: KitOptions): ControlPlane {
   const { config = {}, limits = {}, witness, provisioner, policy = notebookos, files } = options;
-  const defaults = siteDefaults(options.defaults ?? NEWEST_RELEASE);
   const layers: PartialConfig[] = [
     policy.defaults,
     policy === notebookos ? { prewarmPool: 'none' } : {},
     { gpusPerHost: 2, hosts: agents.hosts.length, scaleIntervalMs: 1_000 },
     config,
   ];
-  const outage = defaults.limits['outageWaitMs'] ? { outageWaitMs: 1_000 } : {};
   const controlPlane = new ControlPlane({
     policy,
     config: liveConfig(resolveConfig(...layers), agents.hosts.length, provisioner !== undefined),
@@ -101,16 +96,15 @@ export function controlPlaneOver(agents: FakeAgents, options: KitOptions): Contr
     log: options.log ?? LOG,
     limits: {
       ...GATEWAY_LIMITS,
-      ...defaults.overrides,
       ...FAST,
-      ...outage,
+      outageWaitMs: 1_000,
       ...withOneTimer(limits),
     },
     hosts: options.known ?? agents.hosts,
     specs: () => Promise.resolve(SPECS),
     ownSpecs: async () => [{ ...SPECS.specs['python3']!, name: 'mine', isOwn: true }],
     locate: options.locate ?? (isTimeVirtual() ? locateNowhere : locateIn(WORKSPACE)),
-    takeGpus: options.takeGpus ?? defaults.takeGpus,
+    takeGpus: options.takeGpus ?? 'auto',
     clock: Date.now,
     witness,
     files,

@@ -8,7 +8,7 @@ import type { HostSetup } from '../../../live/grants/host-setup.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
 import type { AbortReason, LogEntry, StartEntry } from '../../../live/log/entries.ts';
-import { GRACE_PERIOD, gracePeriodMs } from '../../../live/log/grace-period.ts';
+import { GRACE_PERIOD } from '../../../live/log/grace-period.ts';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
 import { keepLevelOf } from '../../../live/log/pins.ts';
 import type { SavedTable } from '../../../live/stores/kernel-store.ts';
@@ -268,9 +268,11 @@ export class FakeAgents {
   #noteCutRuns(host: string): void {
     for (const [kernel, { run, members }] of this.groups) {
       if (run === undefined || members.get(run.start.executor)?.host !== host) continue;
-      const { patience = GRACE_PERIOD, startedAt = 0 } = run.start;
-      const graceMs = gracePeriodMs(patience, Date.now() - startedAt);
-      this.#cutRuns.set(kernel, { host, pausesAt: Date.now() + graceMs - FENCE_MARGIN_MS });
+      const { patience = GRACE_PERIOD } = run.start;
+      this.#cutRuns.set(kernel, {
+        host,
+        pausesAt: Date.now() + patience.leastMs - FENCE_MARGIN_MS,
+      });
     }
   }
 

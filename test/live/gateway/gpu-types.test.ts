@@ -133,7 +133,7 @@ test("hostTypes cannot make an H100 of a T4, but the operator's own labels hold"
   const size = { gpus: 1, cpuMillis: 8_000, memoryMb: 61_000, vramMb: 16_000 };
   const type = { ...size, speed: 1, maxHosts: 1, pricePerHour: 0 };
   const hostTypes = ['H100', 'large', 'T4', 'L4'].map((name) => ({ ...type, name, gpuType: name }));
-  start({ defaults: '0.5.0', config: { hostTypes, replicas: 1 } });
+  start({ config: { hostTypes, replicas: 1 } });
   const { run, place } = await notebook();
   await run('%%gpus 1 H100\nprint 1');
   assert.is(place(), 'h4/1');

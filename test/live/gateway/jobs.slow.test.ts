@@ -14,6 +14,7 @@ import type { HttpLimits } from '../../../live/gateway/http/limits.ts';
 import type { Job } from '../../../live/gateway/jobs/job.ts';
 import type { Jobs } from '../../../live/gateway/jobs/jobs.ts';
 import { JOB_REQUEST, type JobRequest } from '../../../live/gateway/jobs/record.ts';
+import { expired } from '../../../live/gateway/jobs/retention.ts';
 import { jobRoutes } from '../../../live/gateway/jobs/routes.ts';
 import { headerOf } from '../../../live/gateway/kernels/cell.ts';
 import { TerminalRelay } from '../../../live/gateway/lab/terminal-relay.ts';
@@ -584,7 +585,7 @@ test('a terminal with a GPU times out only at an idle prompt, also under the nex
   assert.is(idle.status().closedFor, 'idleness');
   const unnoticed = await openTerminal(1);
   restart();
-  Object.assign(kit.controlPlane.limits, { jobClientMs: 5_000, keptTerminals: 0 });
+  Object.assign(kit.controlPlane.limits, { jobClientMs: 5_000 });
   await ended(jobs.get(unnoticed.record.id, USER));
   const training = jobs.get(id, USER);
   assert.is(training.record.cancelledAt, undefined);
@@ -616,20 +617,32 @@ test('a drain closes idle terminals, and waits for busy ones', async () => {
   await ended(busy);
 });
 
-for (const keptTerminals of [0, 1])
-  test(`terminals and jobs are counted apart, and ${keptTerminals} closed ones are kept`, async () => {
-    start({ limits: { jobsPerUser: 1, keptTerminals } });
-    const result = await submit(QUICK);
-    await ended(result);
-    await started(await submit());
-    for (const terminal of [await openTerminal(0), await openTerminal(0)]) {
-      terminal.hangUp();
-      await ended(terminal);
-    }
-    await pause(15_000);
-    assert.ok(jobs.list(USER).includes(result));
-    assert.is(jobs.list(USER).length, 2 + keptTerminals);
-  });
+test('terminals and jobs are counted apart, and closed terminals are not kept', async () => {
+  start({ limits: { jobsPerUser: 1 } });
+  const result = await submit(QUICK);
+  await ended(result);
+  await started(await submit());
+  for (const terminal of [await openTerminal(0), await openTerminal(0)]) {
+    terminal.hangUp();
+    await ended(terminal);
+  }
+  await pause(15_000);
+  assert.ok(jobs.list(USER).includes(result));
+  assert.is(jobs.list(USER).length, 2);
+});
+
+test('a terminal whose output an older site kept expires only after jobDays', async () => {
+  start();
+  const terminal = await openTerminal(0);
+  terminal.hangUp();
+  await ended(terminal);
+  await jobs.close();
+  await pause(60_000);
+  const { limits } = kit.controlPlane;
+  assert.equal(expired([terminal], limits), [terminal]);
+  assert.equal(expired([terminal], limits, Date.now()), []);
+  assert.equal(expired([terminal], { ...limits, jobDays: 1e-4 }, Date.now()), [terminal]);
+});
 
 test('a sweep leaves its owner a notebook and a terminal', async () => {
   start({ limits: { kernelsPerUser: 4 } });

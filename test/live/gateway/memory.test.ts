@@ -17,7 +17,7 @@ import {
 
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 24 * 60;
-const NEW_SITE = { keepAwakeDays: 3, hibernateGraphAfterMin: 0.001, standbyWarmMin: 0 };
+const NEW_SITE = { keepAwakeDays: 3, standbyWarmMin: 0 };
 const SOCKET = { pinned: ['s: socket'], pinKinds: ['value'] };
 const caveat = (kind: string) => ({ pinned: [`x: ${kind}`], pinKinds: [kind] });
 

@@ -112,7 +112,7 @@ test('a wrong one is refused, with the name that was probably meant', () => {
     'connections=0',
     'filesAtOnce=1.5',
     'startMs=9999999999',
-    'patienceShare=20',
+    'cellWarnShare=20',
   ])
     assert.match(hintOf(word), /config-bad-value/, word);
   for (const [name, { default: value, meaning }] of Object.entries(LIVE_OPTIONS)) {

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import { NEWEST_DEFAULTS } from '../../../live/site-defaults.ts';
+import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -20,7 +20,7 @@ const limits = {
   beatMs: 500,
   suspectMs: 1_500,
   patienceLeastMs: 3_000,
-  outageWaitMs: NEWEST_DEFAULTS.limits['outageWaitMs']!,
+  outageWaitMs: GATEWAY_LIMITS.outageWaitMs,
 };
 let kit: Kit;
 test.after.each(() => {
@@ -157,15 +157,11 @@ test('the cell is given up after ten minutes', async () => {
   assert.is((await client.reply(cell))['ename'], 'ExecutorLost');
 });
 
-test('a dead agent, a revoked host and an older site do not wait', async () => {
-  const { beatMs, suspectMs, patienceLeastMs } = limits;
+test('a dead agent, a revoked host and a site without outageWaitMs do not wait', async () => {
   const cases: [KitOptions, (host: string) => unknown][] = [
     [{}, (host) => kit.agents.crash(host)],
     [{}, (host) => [kit.agents.kill(host), kit.controlPlane.hosts.revoke(host)]],
-    [
-      { defaults: '0.6.0', limits: { beatMs, suspectMs, patienceLeastMs } },
-      (host) => kit.agents.cut(host, true),
-    ],
+    [{ limits: { ...limits, outageWaitMs: 0 } }, (host) => kit.agents.cut(host, true)],
   ];
   for (const [options, lose] of cases) {
     const { client, cell, host } = await train(options);
@@ -211,7 +207,7 @@ test('an interrupt that the cell has caught before the outage does not count', a
 });
 
 test('the next gateway waits too, and for a host that goes by an older grace period', async () => {
-  const older = { ...limits, patienceShare: 0.05, outageWaitMs: 0 };
+  const older = { ...limits, patienceLeastMs: 30_000, outageWaitMs: 0 };
   const { id, host } = await train({ limits: older });
   await pause(10 * MINUTE_MS);
   kit.agents.cut(host, true);

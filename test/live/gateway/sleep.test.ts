@@ -220,13 +220,10 @@ scenario('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', asyn
   assert.ok(kit.agents.requests.every((each) => each.t !== 'rest-replica' || each.force));
 });
 
-for (const [hibernateGraphAfterMin, needsForce] of [
-  [0.001, false],
-  [120, true],
-  [0, true],
-] as const)
-  scenario(`sleep with a graph, and hibernateGraphAfterMin=${hibernateGraphAfterMin}`, async () => {
-    kit = startKit({ limits: { hibernateAfterMin: 60, hibernateGraphAfterMin } });
+scenario(
+  'a kernel with an autograd graph hibernates when asked, and says what is gone',
+  async () => {
+    kit = startKit();
     const id = await create(kit);
     const client = new Client('s').attach(kit.controlPlane, id);
     await client.reply(client.run('print 1'));
@@ -234,33 +231,16 @@ for (const [hibernateGraphAfterMin, needsForce] of [
     await until(() => kernel.cells.size === 0, 'it is idle');
     const unreplicated = [{ name: 'y', reason: 'graph' }];
     Object.assign(kernel.report, { unreplicated, pinned: ['y: graph'], pinKinds: ['graph'] });
-    const sleep = (force: boolean) => kit.controlPlane.lifecycle.hibernate(kernel, force);
-    if (needsForce) assert.throws(() => sleep(false), /y: graph/);
-    await sleep(needsForce);
+    await kit.controlPlane.lifecycle.hibernate(kernel, false);
     await asleep(id);
-    assert.is(
-      kit.agents.requests.some((each) => each.t === 'rest-replica' && each.force),
-      needsForce,
-    );
     assert.is.not(kernel.saving.state, 'pinned');
     await client.reply(client.run('print 1', { cellId: 'x' }));
     assert.match(
       JSON.stringify(client.received),
       'variables. Restored without their autograd graph: y.',
     );
-  });
-
-scenario('autograd graphs keep a kernel awake only until hibernateGraphAfterMin', async () => {
-  kit = startKit({ limits: { hibernateAfterMin: 0.005, hibernateGraphAfterMin: 0.01 } });
-  const reason = 'graph of a tensor: backward() works only here';
-  const graph = { unreplicated: [{ name: 'pred', reason }], pinned: [`pred: ${reason}`] };
-  const busy = kit.controlPlane.table.get(await create(kit))!;
-  Object.assign(busy.report, graph, { pinned: [...graph.pinned, 'a thread'] });
-  const id = await create(kit);
-  Object.assign(kit.controlPlane.table.get(id)!.report, graph);
-  await asleep(id);
-  assert.not.ok(busy.isAsleep, 'the thread still keeps the older kernel awake');
-});
+  },
+);
 
 scenario(
   'the next gateway cannot know when a widget was used, and waits the whole time',

@@ -21,7 +21,7 @@ function executorOf({ controlPlane }: Kit, id: string): string {
   return kernel.members.get(kernel.running?.executor ?? -1)?.host ?? '';
 }
 
-const GRACE_PERIOD = { patienceLeastMs: 300, patienceShare: 1, patienceMostMs: 60_000 };
+const GRACE_PERIOD = { patienceLeastMs: 300, outageWaitMs: 1_500 };
 
 test('a host that returns in time goes on as if nothing had been', async () => {
   kit = startKit({ limits: GRACE_PERIOD });
@@ -44,7 +44,7 @@ test('a host that returns in time goes on as if nothing had been', async () => {
   assert.is(kit.controlPlane.loop.core.state.totals.hostsLost, 0);
 });
 
-test('a cell that has run for long is waited for; the others on its host are not kept waiting', async () => {
+test('a running cell is waited for; the others on its host are not kept waiting', async () => {
   kit = startKit({ hosts: 3, limits: GRACE_PERIOD });
   const [long, short] = [await create(kit), await create(kit)];
   const [slow, quick] = [
@@ -120,7 +120,7 @@ for (const hosts of [3, 4])
   });
 
 test('a long cell outlives a time in which the gateway hears no host at all', async () => {
-  kit = startKit({ limits: { ...GRACE_PERIOD, patienceShare: 10_000 } });
+  kit = startKit({ limits: { ...GRACE_PERIOD, outageWaitMs: 60_000 } });
   const id = await create(kit);
   const client = new Client('a').attach(kit.controlPlane, id);
   const cell = client.run('hang');

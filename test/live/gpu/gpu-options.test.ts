@@ -45,7 +45,7 @@ test('a new site hibernates for memory, unless its operator names a time', () =>
     const daysWith = async (...set: string[]) =>
       (await describedCluster({ set }, data)).limits['keepAwakeDays'];
     writeFileSync(join(data, 'cluster.json'), JSON.stringify(await describedCluster({}, data)));
-    assert.is(await daysWith(), 3);
+    assert.is(await daysWith(), undefined);
     assert.is(await daysWith('hibernateAfterMin=60'), 0);
     assert.is(await daysWith('hibernateAfterMin=0'), 0);
     assert.match(

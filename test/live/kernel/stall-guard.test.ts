@@ -15,7 +15,7 @@ async function ordersFor(gracePeriod: GracePeriod): Promise<number[]> {
   const watchdog = { pauseAfter: (_: unknown, ms: number) => orders.push(ms), forget: () => {} };
   const options = { orphanMs: 15_000, watchdog } as unknown as RuntimeOptions;
   const guard = new StallGuard({} as StartedProcess, options, () => false);
-  guard.cellBegins(new Fence({ gracePeriod, marginMs: 600, contactMs: 500 }).fixedPauseMs);
+  guard.cellBegins(new Fence({ gracePeriod, marginMs: 600, contactMs: 500 }).pauseAfterMs);
   await pause(3_000);
   guard.heartbeat(false);
   await pause(3_000);
@@ -24,12 +24,11 @@ async function ordersFor(gracePeriod: GracePeriod): Promise<number[]> {
 }
 
 test('a stalled agent has a cell paused before the gateway may give it up', async () => {
-  assert.match((await ordersFor({ ...GRACE_PERIOD, share: 0 })).join(), /^(2400,){4,5}0$/);
+  assert.match((await ordersFor(GRACE_PERIOD)).join(), /^(2400,){4,5}0$/);
 });
 
-test('other cells are paused after orphanMs', async () => {
-  for (const gracePeriod of [GRACE_PERIOD, ENDLESS_GRACE])
-    assert.equal(await ordersFor(gracePeriod), [15_000, 0]);
+test('a cell that is never given up is paused after orphanMs', async () => {
+  assert.equal(await ordersFor(ENDLESS_GRACE), [15_000, 0]);
 });
 
 test.run();

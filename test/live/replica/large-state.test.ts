@@ -2,15 +2,16 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { REPLICA_LIMITS } from '../../../live/agent/replica/options.ts';
 import { lagOf } from '../../../live/log/pins.ts';
-import { NEWEST_DEFAULTS, siteDefaults } from '../../../live/site-defaults.ts';
 import { decisionOf, nextEpoch, notices, runCell, sound, started } from './driver.ts';
 import { HUGE } from './fake-python.ts';
 import { startOf, type World } from './world.ts';
 
 const COPY_MS = 4_000;
 
-async function withSlowNetwork({ overrides: limits } = NEWEST_DEFAULTS): Promise<World> {
-  const world = await started({ limits: { lagReplicas: REPLICA_LIMITS.lagReplicas, ...limits } });
+async function withSlowNetwork(limits = {}): Promise<World> {
+  const world = await started({
+    limits: { saveWithCellMs: REPLICA_LIMITS.saveWithCellMs, ...limits },
+  });
   world.host('h1').copyMs = COPY_MS;
   return world;
 }
@@ -43,8 +44,8 @@ test('a crash during the copy names the lost cell', async () => {
   assert.equal(variablesOn(world, 'h1'), { x: 1 });
 });
 
-test('on a site of 0.5.0, a reply means that other hosts have the variables', async () => {
-  const world = await withSlowNetwork(siteDefaults('0.5.0'));
+test('with saveWithCellMs=0, a reply means that other hosts have the variables', async () => {
+  const world = await withSlowNetwork({ saveWithCellMs: 0 });
   assert.is(await runCell(world, 0, `table=${HUGE}`, 1, COPY_MS / 2), undefined);
 });
 

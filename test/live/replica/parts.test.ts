@@ -24,6 +24,7 @@ import {
   withFewerInline,
 } from '../../../live/log/delta.ts';
 import type { Delta } from '../../../live/log/entries.ts';
+import { gracePeriodOf } from '../../../live/log/grace-period.ts';
 import { errorOf } from '../wire/eventually.ts';
 import { unitOf } from './fake-python.ts';
 import { META } from './world.ts';
@@ -34,29 +35,16 @@ function deltaOf(delta: Partial<Delta>): Delta {
 }
 
 test('a fence stops a cell before the gateway gives it up, and lets it go on after that', () => {
-  const gracePeriod = { leastMs: 1_000, mostMs: 60_000, share: 0.1 };
+  const gracePeriod = gracePeriodOf(1_000);
   const fence = new Fence({ gracePeriod, marginMs: 200, contactMs: 100 });
-  assert.is(fence.check(0, 800, 900), undefined);
-  assert.is(fence.check(100, 801, 900), 'pause');
-  assert.is(fence.check(200, 901, 1_000), undefined);
-  assert.is(fence.check(300, 0, 1_100), undefined, 'contact is too young');
-  assert.is(fence.check(350, 1_200, 1_200), undefined, 'and was lost again');
-  assert.is(fence.check(400, 0, 1_200), undefined);
-  assert.is(fence.check(500, 50, 1_300), 'resume');
+  assert.is(fence.check(0, 800), undefined);
+  assert.is(fence.check(100, 801), 'pause');
+  assert.is(fence.check(200, 901), undefined);
+  assert.is(fence.check(300, 0), undefined, 'contact is too young');
+  assert.is(fence.check(350, 1_200), undefined, 'and was lost again');
+  assert.is(fence.check(400, 0), undefined);
+  assert.is(fence.check(500, 50), 'resume');
   assert.is(fence.paused, false);
-});
-
-test('a fence waits the longer, the longer the cell has run, up to a limit', () => {
-  const gracePeriod = { leastMs: 1_000, mostMs: 60_000, share: 0.1 };
-  const allowedMs = (ranMs: number): number => {
-    const fence = new Fence({ gracePeriod, marginMs: 200, contactMs: 100 });
-    let silentMs = 0;
-    while (fence.check(0, silentMs, ranMs + silentMs) === undefined) silentMs += 100;
-    return silentMs - 100;
-  };
-  assert.is(allowedMs(5_000), 800);
-  assert.is(allowedMs(100_000), 9_800);
-  assert.is(allowedMs(10_000_000), 59_800);
 });
 
 test('a majority is heard as long as its slowest member', () => {

@@ -9,7 +9,7 @@ import { missingKernel } from '../e2e/parts.ts';
 import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../e2e/system.ts';
 
 /** Whether `%undo` works on a host with key files, when only its gateway has switched undo off. */
-async function onJoinedHost(flags: string[]) {
+async function onJoinedHost() {
   const folder = scratchFolder();
   const system = System.on(join(folder, 'gateway'));
   try {
@@ -17,16 +17,7 @@ async function onJoinedHost(flags: string[]) {
     const link = `127.0.0.1:${await freePort()}`;
     const place = ['--workspace', mkdtempSync(join(folder, 'work-'))];
     const options = [...NO_POOL, ...LONG_HOST_TIMEOUT, '--set', 'undoStates=0'];
-    await system.start([
-      'gateway',
-      '--listen',
-      link,
-      '--hosts',
-      '1',
-      ...flags,
-      ...place,
-      ...options,
-    ]);
+    await system.start(['gateway', '--listen', link, '--hosts', '1', ...place, ...options]);
     const keys = ['--keys', join(folder, 'agents.keys'), '--data', join(folder, 'h1')];
     system.spawn(['agent', '--join', link, '--host', 'h1', '--trust-network', ...keys, ...place]);
     await system.untilAvailable('h1 is up', async () => (await system.status()).hosts[0]?.up);
@@ -35,7 +26,6 @@ async function onJoinedHost(flags: string[]) {
     return {
       hasUndone: (await client.run('print(x)')).text === '1\n',
       stored: JSON.parse(readFileSync(join(folder, 'h1/hosts/h1/agent.json'), 'utf8')).options,
-      shown: (await system.nbos(['config', '--effective'])).stdout,
     };
   } finally {
     await system.stop();
@@ -43,16 +33,9 @@ async function onJoinedHost(flags: string[]) {
 }
 
 testWithPart(test, missingKernel, "a host's first kernel has the gateway's options", async () => {
-  const { hasUndone, stored, shown } = await onJoinedHost([]);
+  const { hasUndone, stored } = await onJoinedHost();
   assert.not(hasUndone);
-  assert.is(stored.saveWithCellMs, 500);
-  assert.not.match(shown, 'would change');
-});
-
-testWithPart(test, missingKernel, 'hosts of an older site keep their own options', async () => {
-  const { hasUndone, shown } = await onJoinedHost(['--defaults', '0.5.0']);
-  assert.ok(hasUndone);
-  assert.match(shown, /would change\n.*hosts that join use the gateway's options/s);
+  assert.is(stored.undoStates, 0);
 });
 
 test.run();

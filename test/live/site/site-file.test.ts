@@ -204,7 +204,6 @@ test('every setting with a place in cluster.json is remembered there', async () 
     docker: 'unix:///engine',
     'container-user': '5:5',
     'take-gpus': 'always',
-    defaults: '0.4.0',
     'workspace-mount': 'volume:work',
     'kernel-env': ['NAME'],
     traces: [folder],
@@ -271,13 +270,9 @@ test('settings without effect, and deleted ones that are remembered, give warnin
   for (const _ of [1, 2]) assert.equal((await inForce())().warnings, remembered);
   write({ gateway: { kernelSpec: 'r' }, gpusPerUser: 0 });
   assert.equal((await inForce())().warnings, []);
-  write({ gateway: { kernelSpec: 'r' }, sharedCommitMs: 0, headStartMs: '1s' });
-  assert.equal((await inForce())().warnings, [
-    'sharedCommitMs is deprecated and has no effect',
-    'headStartMs is deprecated and has no effect',
-  ]);
-  write({ gateway: { kernelSpec: 'r' }, sharedCommitMs: 100, headStartMs: 500 });
-  assert.equal((await inForce())().warnings, []);
+  write({ gateway: { kernelSpec: 'r', defaults: '0.5.0' }, sharedCommitMs: 0, gpuSyncMb: 64 });
+  assert.equal((await inForce())().warnings, ['the site file']);
+  assert.equal(readSite(config).removed, ['sharedCommitMs', 'gpuSyncMb', 'gateway.defaults']);
 });
 
 test('a changed file says what waits for a restart', async () => {
@@ -370,11 +365,7 @@ test('a single server that opens to other hosts keeps its own host, port, files 
   const open = await start(withHosts({ gateway: { hosts: 1 } }, 3).gateway!);
   assert.equal([open.hosts, open.linkPort, open.invitePort], [alone.hosts, alone.linkPort, 7400]);
   assert.ok(hasLocalProcesses(open));
-  for (const [defaults, limit] of Object.entries({ '0.5.0': 2, '0.6.0': 0 }))
-    assert.is(
-      (await start({ defaults, listenAfterInvite: '0.0.0.0:7400' })).joins?.gpusPerHost,
-      limit,
-    );
+  assert.is((await start({ listenAfterInvite: '0.0.0.0:7400' })).joins?.gpusPerHost, 0);
   const { isDue } = afterInvitation(data, open, 7400);
   await allow(join(data, 'keys'), 'h1', newKeyPair().publicKey);
   assert.not(isDue());

@@ -110,10 +110,8 @@ export function adoptRun(context: Context, { cell, submittedAt }: Of<'run-adopte
   const executor = kernel.members.get(cell.executor);
   const host = view.numberOf(executor?.host ?? '');
   if (executor === undefined || host === -1) {
-    // The scheduler's clock is 0 at this gateway's start, so `-cell.startedAt` is how long the cell
-    // had run by then.
     const isAwaited = executor !== undefined && !isPerCell;
-    const ms = isAwaited ? graceMsOf(cell, view.limits, -cell.startedAt) - context.coreMs : 0;
+    const ms = isAwaited ? graceMsOf(cell, view.limits) - context.coreMs : 0;
     const outageUntil = isAwaited ? context.now - context.coreMs + view.limits.outageWaitMs : 0;
     kernel.life.absent = { cell: cell.cell, until: context.now + ms, outageUntil };
     if (ms > 0) effects.push({ kind: 'wait', ms, outcome: { kind: 'tick' } });

@@ -1,9 +1,9 @@
 import { hasRoomToReserve, isInService } from '../../../../core/state/room-to-adopt.ts';
 import { isBeingMoved } from '../../../../core/state/session.ts';
 import { JOB_SESSION } from '../../../api/job-types.ts';
-import { gracePeriodMs, isEndless } from '../../../log/grace-period.ts';
+import { isEndless } from '../../../log/grace-period.ts';
 import { lagOf } from '../../../log/pins.ts';
-import { type GatewayLimits, gracePeriodOf } from '../../limits.ts';
+import type { GatewayLimits } from '../../limits.ts';
 import type { Cell } from '../cell.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Member } from '../life.ts';
@@ -19,14 +19,14 @@ import { hasLivingLog } from './status.ts';
 const ASK_STORE_AGAIN_MS = 30_000;
 
 /**
- * The silence after which a cell that had run for `ranMs` may be given up, because its host has
- * paused it. That host goes by the cell's START, which an earlier gateway may have written.
+ * The silence after which a cell may be given up, because its host has paused it.
+ * That host goes by the cell's START, which an earlier gateway may have written.
  */
-export function graceMsOf({ patience }: Cell, limits: GatewayLimits, ranMs: number): number {
-  const ownMs = gracePeriodMs(gracePeriodOf(limits), ranMs);
+export function graceMsOf({ patience }: Cell, limits: GatewayLimits): number {
+  const ownMs = limits.patienceLeastMs;
   // A cell that is never paused is never given up either; see `isIrreplaceable`.
   if (patience === undefined || isEndless(patience)) return ownMs;
-  return Math.max(ownMs, gracePeriodMs(patience, ranMs));
+  return Math.max(ownMs, patience.leastMs);
 }
 
 /**

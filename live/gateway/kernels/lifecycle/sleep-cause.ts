@@ -1,7 +1,6 @@
 import type { SleepReason } from '../../../api/admin-types.ts';
 import { allHeldBy } from '../../../log/losses.ts';
-import { caveatsOf, keepLevelOf, pinReason } from '../../../log/pins.ts';
-import type { LiveKernel } from '../kernel.ts';
+import { caveatsOf, keepLevelOf } from '../../../log/pins.ts';
 import type { Context, View } from './context.ts';
 import { hasMajorityWithout, strandedReplica } from './stranded.ts';
 
@@ -30,17 +29,6 @@ function followsMemory({ kernel, view }: Context): boolean {
 
 export function isOver({ dateMs }: Context, minutes: number, since: number): boolean {
   return minutes > 0 && dateMs - since > minutes * MINUTE_MS;
-}
-
-/**
- * The unsaved state that delays hibernation and makes `nbos sleep` ask for `--force`, or ''.
- * Autograd graphs count only on a site that keeps them longer than an idle process, or for more
- * than a minute if idle processes never end.
- */
-export function sleepObstacles({ report }: LiveKernel, limits: View['limits']): string {
-  const { hibernateAfterMin, hibernateGraphAfterMin: graphMin } = limits;
-  const keepsGraphs = graphMin === 0 || graphMin > (hibernateAfterMin || 1);
-  return allHeldBy(report) || (keepsGraphs ? pinReason(report, 'graph') : '');
 }
 
 /** Whether only a pin keeps the kernel from hibernating after `hibernateAfterMin`. */
@@ -82,9 +70,7 @@ export function sleepCause(context: Context): SleepCause | undefined {
     return isDue ? { ...idleFor(minutes), keepLevel: 0 } : undefined;
   }
   if (!isOver(context, limits.hibernateAfterMin, lastActivityMs)) return undefined;
-  if (sleepObstacles(kernel, limits) === '') return idleFor(limits.hibernateAfterMin);
-  const graphMin = limits.hibernateGraphAfterMin;
-  return isOver(context, graphMin, lastActivityMs) ? idleFor(graphMin) : undefined;
+  return allHeldBy(kernel.report) === '' ? idleFor(limits.hibernateAfterMin) : undefined;
 }
 
 function idleFor(minutes: number): SleepCause {

@@ -38,13 +38,11 @@ SKIPPED = Placeholder, ('', '')
 
 
 class Copies:
-    def __init__(self, wanted: set[str] | None = None, most_bytes: int = sys.maxsize,
-                 may_stage: bool = False, staged: dict | None = None) -> None:
-        """`wanted`: ids of the units on cards to look at, None for all. A capture that finds more
-        than `most_bytes` on cards is put off. With `may_stage` it copies them all the same, into
-        `staged`, from which a later capture can take them."""
+    def __init__(self, wanted: set[str] | None = None, may_stage: bool = False,
+                 staged: dict | None = None) -> None:
+        """`wanted`: ids of the units on cards to look at, None for all. With `may_stage`, a capture
+        that is put off still copies them into `staged`, from which a later one can take them."""
         self.wanted = wanted
-        self.bytes_left = most_bytes
         self.may_stage = may_stage
         # place of a storage on a card -> its copy in host memory
         self.staged: dict[tuple, Any] = staged or {}
@@ -68,8 +66,7 @@ class Copies:
         }
 
     def meet(self, nbytes: int) -> None:
-        self.bytes_left -= nbytes
-        self.is_put_off |= self.bytes_left < 0 or CARDS.is_parked
+        self.is_put_off |= CARDS.is_parked
         if self.is_put_off:
             # The copies must be complete before the lease ends.
             BUDGET.lift()

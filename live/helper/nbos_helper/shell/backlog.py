@@ -4,15 +4,13 @@ A small state is saved with its cell. Otherwise the cell is *put off*, and the s
 of an earlier cell, whole. That happens when the capture exceeds the budget that the agent gave the
 cell. A `collect` in the next pause repeats it, and gives way when the user needs the kernel.
 
-Sites with defaults before 0.6.0 also limit GPU state by its size (`syncBytes`). More is copied to
-host memory while the cell has its lease, and a later `collect` hashes and writes it. Where that
-takes too large a share of the time, it is not copied. If the `collect` gives way to the user, the
-copies are dropped once the card may have changed.
+Before a process is parked, its GPU state is copied to host memory, and a later `collect` hashes and
+writes it. If that `collect` gives way to the user, the copies are dropped once the GPU's memory
+may have changed.
 """
 
 from __future__ import annotations
 
-import sys
 import time
 from typing import Any
 
@@ -67,7 +65,7 @@ class Backlog:
     def __init__(self) -> None:
         # Execution counts of the first and the last cell that is not saved; empty for none.
         self.cells: tuple[int, ...] = ()
-        # Whether large GPU state has postponed the save, and whether an unsaved cell had a lease.
+        # Whether unreadable GPU state has postponed the save, and whether an unsaved cell had a lease.
         self.is_on_cards = self.had_lease = False
         # The largest budget, in seconds, that was too small to save the unsaved cells.
         self.failed_seconds = 0.0
@@ -111,21 +109,14 @@ class Backlog:
     def for_cell(self, registry: Any, cell: dict) -> tuple[Copies, Limit | None]:
         """Raises PutOff when the cell is too short to pay for saving those before it."""
         ran_seconds = time.monotonic() - self.began
-        has_size_limit = 'syncBytes' in cell
-        if CARDS.lease and not has_size_limit:
+        if CARDS.lease:
             # The GPU can be read again, so a pause can save what a parked process could not.
             self.is_on_cards = False
-        is_due = ran_seconds * 1000 >= cell.get('saveAfterMs', 0)
-        if self.copies is not None or (self.is_on_cards and not (is_due and CARDS.lease)):
+        if self.copies is not None or self.is_on_cards:
             raise PutOff
-        sync_bytes = cell.get('syncBytes', sys.maxsize)
-        # A few small values must not keep the process on its GPU while a large one is written.
-        if CARDS.lease and (size_of(registry, self.unchecked - self.reached) <= sync_bytes
-                            < size_of(registry, self.reached)):
-            self.reached |= self.unchecked
-        copies = Copies(self.reached, sync_bytes, may_stage=is_due)
+        copies = Copies(self.reached, may_stage=True)
         budget = cell.get('budget')
-        if budget is None or self.is_on_cards or self.has_failed:
+        if budget is None or self.has_failed:
             return copies, None
         seconds = max(budget['leastMs'] / 1000, budget['share'] * ran_seconds)
         if seconds < 2 * self.failed_seconds:
@@ -133,7 +124,7 @@ class Backlog:
         self.failed_seconds = seconds
         limit = Limit(seconds)
         # Copying has its own cost, so do not begin with GPU state that is known to be too large.
-        if not has_size_limit and self.is_too_large(registry, limit):
+        if self.is_too_large(registry, limit):
             raise PutOff
         return copies, limit
 

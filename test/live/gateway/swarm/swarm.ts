@@ -9,7 +9,6 @@ import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
 import { needsHost } from '../../../../live/gateway/hosts/shortage.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
-import { NEWEST_RELEASE } from '../../../../live/site-defaults.ts';
 import { SuspensionsServe } from '../../../support/suspensions-serve.ts';
 import {
   controlPlaneOver,
@@ -71,7 +70,6 @@ const KINDS: readonly (KitOptions & { name: string })[] = [
 
 const NEW_SITE: (typeof KINDS)[number] = {
   name: 'a new site',
-  defaults: NEWEST_RELEASE,
   policy: autoPolicy({ fixed: true }),
   // A life lasts seconds, so turns and their costs are shortened with it.
   config: { timeSliceMs: 100, parkMs: 0, unparkMs: 0, parkGbPerS: 1_000, unparkGbPerS: 1_000 },
@@ -101,7 +99,7 @@ export type Extra =
   | 'outages'
   | 'closed ports'
   | 'a removed host';
-/** A new site with real GPUs, or one of the KINDS with the defaults of 0.3.0. */
+/** A new site with real GPUs, or one of the KINDS with a timer for hibernation and no outage wait. */
 export type Site = 'new' | 'old';
 type About = { kernel?: string; member?: number };
 type Action = (notebook: Notebook) => unknown;
@@ -159,6 +157,7 @@ export class Swarm {
     if (kind.policy === reservation && hosts < 3) this.agents.gpus = 8;
     const replicas = (site === 'old' && kind.policy !== undefined) || hosts < 3 ? 1 : 3;
     const limits = {
+      ...(site === 'old' && { keepAwakeDays: 0, outageWaitMs: 0 }),
       ...LIMITS,
       ...(this.#cloud && CLOUD_LIMITS),
       ...(extra === 'outages' && { outageWaitMs: OUTAGE_WAIT_MS }),
@@ -167,7 +166,7 @@ export class Swarm {
       keepDeletedDays: draw(4) === 0 ? 3 * SECOND.days : 7,
     };
     this.#options = {
-      defaults: '0.3.0',
+      ...(site === 'old' && { takeGpus: 'always' }),
       ...kind,
       config: {
         ...kind.config,

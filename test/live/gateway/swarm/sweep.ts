@@ -104,7 +104,7 @@ export class Sweep {
       const command = ['exit', `${code}`, `${draw(draw(3) === 0 ? 3_000 : 200)}`];
       const size = draw(2) === 0 && { cpus: 4 + draw(12) };
       const asked = draw(3);
-      const shares = asked === 1 && retries > 0 && this.#controlPlane.limits.jobsShareGpus === 1;
+      const shares = asked === 1 && retries > 0;
       const request = JOB_REQUEST.parse({
         command,
         retries,
@@ -165,8 +165,7 @@ export class Sweep {
     const cpus = new Map<string, number>();
     const listed = new Set(this.#all().map(({ record }) => record.id));
     for (const [id, expected] of this.#expected) {
-      const mayBeDeleted =
-        expected.isBusy !== undefined && this.#controlPlane.limits.keptTerminals === 0;
+      const mayBeDeleted = expected.isBusy !== undefined;
       if (mayBeDeleted && !listed.has(id)) continue;
       const job = this.#jobs.get(id, ADMIN);
       const status = job.status();

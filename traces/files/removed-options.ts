@@ -1,0 +1,42 @@
+/**
+ * Options that an earlier release had. Stored files may still name them, so their readers ignore
+ * these names with a warning, where they would refuse an unknown one.
+ */
+const REMOVED_OPTIONS: ReadonlySet<string> = new Set([
+  'gpuQuotaCountsKernels',
+  'gpuSaveFreeMs',
+  'gpuSyncMb',
+  'headStartMs',
+  'hibernateGraphAfterMin',
+  'jobsShareGpus',
+  'keptTerminals',
+  'lagReplicas',
+  'patienceMostMs',
+  'patienceShare',
+  'rentsForStandbys',
+  'sharedCommitMs',
+  'usesAllGpus',
+]);
+
+export function isRemovedOption(name: string): boolean {
+  return REMOVED_OPTIONS.has(name);
+}
+
+/** Splits stored options into those that still exist, and the names of the others. */
+export function withoutRemovedOptions<Value>(options: Readonly<Record<string, Value>>): {
+  options: Record<string, Value>;
+  removed: string[];
+} {
+  const current = Object.entries(options).filter(([name]) => !isRemovedOption(name));
+  return {
+    options: Object.fromEntries(current),
+    removed: Object.keys(options).filter(isRemovedOption),
+  };
+}
+
+/** The one warning about all removed options that `where` names, or none if it names none. */
+export function removedOptionsWarnings(where: string, removed: readonly string[]): string[] {
+  if (removed.length === 0) return [];
+  const verbs = removed.length === 1 ? 'no longer exists, and is' : 'no longer exist, and are';
+  return [`${where}: ${removed.join(', ')} ${verbs} ignored`];
+}
