@@ -65,7 +65,7 @@ class Backlog:
     def __init__(self) -> None:
         # Execution counts of the first and the last cell that is not saved; empty for none.
         self.cells: tuple[int, ...] = ()
-        # Whether unreadable GPU state has postponed the save, and whether an unsaved cell had a lease.
+        # Whether unread GPU state has put off the save, and whether an unsaved cell had a lease.
         self.is_on_cards = self.had_lease = False
         # The largest budget, in seconds, that was too small to save the unsaved cells.
         self.failed_seconds = 0.0
