@@ -400,6 +400,7 @@ class RunningAgent implements Agent {
       ...this.#unguarded(),
       ...(storeUrl === undefined ? {} : { store: storeUrl }),
       kernels: withinSize(replicas.reports(), this.#limits.reportBytes),
+      unreadLogs: replicas.unreadLogs(),
       pooled: processes.names(),
     };
   }

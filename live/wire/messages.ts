@@ -554,6 +554,8 @@ export interface AgentHello {
   /** Why this host cannot keep kernels from using GPUs not assigned to them. Absent if it can. */
   unguardedGpus?: string;
   kernels: readonly KernelReport[];
+  /** Kernels whose log is on this host and cannot be read now. Absent before version 0.9.0. */
+  unreadLogs?: readonly string[];
   pooled: readonly string[];
 }
 

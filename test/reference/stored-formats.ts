@@ -50,7 +50,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next five'],
     'live/gateway/kernel-control/homes.ts': [
       '`gateway/kernel-hosts.json`',
-      'the host of each kernel with one replica',
+      'the hosts of each kernel that has variables',
     ],
     'live/gateway/hosts/rental-list.ts': [
       '`gateway/rented-hosts.json`',

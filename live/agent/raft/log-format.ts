@@ -101,6 +101,6 @@ export function corrupt(where: string, what: string): NbosError {
   return new NbosError(
     'log-corrupt',
     `${where}: ${what}`,
-    'Stop this host, move the folder away and start it: its replicas are rebuilt from the others.',
+    'Stop this host, move the folder away and start it: its kernels return from other hosts, or from the store.',
   );
 }

@@ -157,6 +157,11 @@ export class Replicas {
     return this.#unusable.entries();
   }
 
+  /** The kernels that have a log on this host and no open replica. */
+  unreadLogs(): string[] {
+    return [...new Set([...this.#unusable.keys(), ...this.#stopped])];
+  }
+
   /** Starts a replica, and resolves once its Raft member exists. Idempotent. */
   start(request: Extract<GatewayRequest, { t: 'start-replica' }>): Promise<void> {
     const { meta, member, members, joins, wakes, niced, pooled } = request;

@@ -3,9 +3,11 @@ import type { Logger } from 'pino';
 import { z } from 'zod';
 import type { KernelMeta } from '../../log/entries.ts';
 import { isMeta } from '../../log/entry-shapes.ts';
-import type { KernelReport } from '../../wire/messages.ts';
+import type { KernelReport, StoredKernel } from '../../wire/messages.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
 import { hasWantedState } from '../kernels/lifecycle/away.ts';
+import type { KernelTable } from '../kernels/table.ts';
 import { type StateFile, stateFile } from '../state-file.ts';
 
 const HOME = z.object({
@@ -16,43 +18,62 @@ const HOME = z.object({
   applied: z.int(),
   hasStore: z.boolean(),
 });
-const HOMES = z.object({ v: z.literal(1), kernels: z.array(HOME) });
+/** A kernel with several replicas, or with a process for each cell. */
+const SPREAD = HOME.pick({ meta: true, applied: true }).extend({ hosts: z.array(z.string()) });
+const HOMES = z.object({
+  v: z.literal(1),
+  kernels: z.array(HOME),
+  spread: z.array(SPREAD).optional(),
+});
 
 type Home = z.infer<typeof HOME>;
+type Spread = z.infer<typeof SPREAD>;
 export type HomesFile = StateFile<z.infer<typeof HOMES>>;
 
 /**
- * Remembers the host of each kernel that has variables and only one replica. A gateway that starts
- * while that host is away would otherwise not know the kernel, and give its notebook an empty one.
+ * Remembers the hosts of each kernel that has variables. A gateway that starts while those hosts are
+ * away, or have lost their logs, would otherwise give the kernel's notebook an empty one.
  */
 export class Homes {
   readonly #file: HomesFile | undefined;
   readonly #log: Logger;
   #homes: Home[];
+  #spread: Spread[];
   #isWritten = true;
 
   constructor(file: HomesFile | undefined, log: Logger) {
     this.#file = file;
     this.#log = log;
-    this.#homes = file?.read()?.kernels ?? [];
+    const stored = file?.read();
+    this.#homes = stored?.kernels ?? [];
+    this.#spread = stored?.spread ?? [];
   }
 
-  /** For each listed kernel, its host and a report that stands in for that host's. */
+  /** For each listed kernel with one log, its host and a report that stands in for that host's. */
   standIns(): [string, KernelReport][] {
     return this.#homes.map((home) => [home.host, standInFor(home)]);
   }
 
+  /** For each other listed kernel, its hosts and what is known of it without them. */
+  spreadKernels(): [readonly string[], StoredKernel][] {
+    return this.#spread.map(({ hosts, ...known }) => [
+      hosts,
+      { ...standInFor({ ...known, host: '', member: 0, hasStore: false }), members: [] },
+    ]);
+  }
+
   /** Writes the list if a kernel has come, gone, moved or been renamed. */
-  track(kernels: Iterable<LiveKernel>): void {
-    const homes = [...kernels].flatMap(homeOf);
-    const isListed = ({ meta, member, hasStore }: Home, at: number): boolean => {
-      const listed = this.#homes[at]!;
-      return listed.meta === meta && listed.member === member && listed.hasStore === hasStore;
-    };
-    if (homes.length === this.#homes.length && homes.every(isListed)) return;
+  track(table: KernelTable): void {
+    const homes = updated(this.#homes, table, homeOf);
+    const spread = updated(this.#spread, table, spreadOf);
+    const isUnchanged =
+      areSame(homes, this.#homes, ({ member, hasStore }) => `${member} ${hasStore}`) &&
+      areSame(spread, this.#spread, ({ hosts }) => hosts.join());
+    if (isUnchanged) return;
     try {
-      this.#file?.write({ v: 1, kernels: homes });
+      this.#file?.write({ v: 1, kernels: homes, spread });
       this.#homes = homes;
+      this.#spread = spread;
       this.#isWritten = true;
     } catch (err) {
       if (this.#isWritten) this.#log.warn({ err }, 'the hosts of kernels were not written down');
@@ -61,9 +82,47 @@ export class Homes {
   }
 }
 
+/**
+ * The entries of the table's kernels. A kernel that no host has keeps its old entry until the kernel
+ * is deleted, archived or restored.
+ */
+function updated<Entry extends Home | Spread>(
+  listed: readonly Entry[],
+  table: KernelTable,
+  entryOf: (kernel: LiveKernel) => Entry[],
+): Entry[] {
+  const kept = listed.flatMap((entry) => {
+    const kernel = table.get(entry.meta.kernel);
+    if (kernel === undefined) return table.wasRemoved(entry.meta.kernel) ? [] : [entry];
+    const isWanted = !kernel.isArchived && hasWantedState(kernel);
+    return isWanted && votersOf(kernel).length === 0 ? [{ ...entry, meta: kernel.meta }] : [];
+  });
+  return [...kept, ...[...table].flatMap(entryOf)];
+}
+
+function areSame<Entry extends Home | Spread>(
+  entries: readonly Entry[],
+  listed: readonly Entry[],
+  placeOf: (entry: Entry) => string,
+): boolean {
+  const isListed = (entry: Entry, at: number): boolean =>
+    entry.meta === listed[at]!.meta && placeOf(entry) === placeOf(listed[at]!);
+  return entries.length === listed.length && entries.every(isListed);
+}
+
+function votersOf({ members }: LiveKernel): Member[] {
+  return [...members.values()].filter(({ joined }) => joined);
+}
+
+function spreadOf(kernel: LiveKernel): Spread[] {
+  const hosts = votersOf(kernel).map(({ host }) => host);
+  if (kernel.hasOneLog || !hasWantedState(kernel) || hosts.length === 0) return [];
+  return [{ meta: kernel.meta, applied: kernel.line.appliedIndex, hosts }];
+}
+
 function homeOf(kernel: LiveKernel): Home[] {
   if (!kernel.hasOneLog || !hasWantedState(kernel)) return [];
-  const replica = [...kernel.members.values()].findLast(({ joined }) => joined);
+  const replica = votersOf(kernel).at(-1);
   if (replica === undefined) return [];
   const { host, member, position } = replica;
   const hasStore = position?.store !== undefined;

@@ -1,6 +1,12 @@
 import { Periodic } from '../../async/periodic.ts';
 import { isEndedByStop } from '../../log/server-stop.ts';
-import type { AgentHello, AgentNotice, KernelReport, OpenCell } from '../../wire/messages.ts';
+import type {
+  AgentHello,
+  AgentNotice,
+  KernelReport,
+  OpenCell,
+  StoredKernel,
+} from '../../wire/messages.ts';
 import type { Cells } from '../cells/cells.ts';
 import { startedAtOf, submittedAtOf } from '../cells/core-terms.ts';
 import { decidedCell, type Reconciler } from '../cells/reconcile.ts';
@@ -58,6 +64,8 @@ export class Recovery {
   readonly #kept = new Map<string, Kept[]>();
   /** ids of unknown kernels for which a report was requested */
   readonly #askedFor = new Set<string>();
+  /** Listed kernels that nobody has reported, by id, with the hosts that may still have a log. */
+  readonly #sought = new Map<string, { hosts: Set<string>; stored: StoredKernel }>();
   #tracking: Periodic | undefined;
   #done = false;
   #timer: NodeJS.Timeout | undefined;
@@ -154,7 +162,7 @@ export class Recovery {
     this.#waiters.changed();
   }
 
-  /** Adds the kernels whose only host has not reported, so that they wait for it. */
+  /** Adds the listed kernels that no host has reported. Only a recorded deletion ends a kernel. */
   #awaitHomes(): void {
     const { homes, table, loop } = this.#options;
     // There, hosts end with their gateway, and awake kernels are listed with the archived ones.
@@ -163,9 +171,11 @@ export class Recovery {
       const { kernel, member } = report;
       const isKnown = table.get(kernel) !== undefined || this.#awaited.has(kernel);
       const isOver = table.wasRemoved(kernel) || table.isDisowned(kernel, member);
-      if (!isKnown && !isOver && !this.#early.has(host))
-        this.#adopt(new Map([[host, report]]), true);
+      if (!isKnown && !isOver) this.#adopt(new Map([[host, report]]), true);
     }
+    for (const [hosts, stored] of homes.spreadKernels())
+      this.#sought.set(stored.meta.kernel, { hosts: new Set(hosts), stored });
+    for (const [host, hello] of this.#early) this.#takeAbsent(host, hello, true);
     this.#tracking = new Periodic(TRACK_HOMES_MS, () => homes.track(table)).unref();
   }
 
@@ -222,9 +232,9 @@ export class Recovery {
   }
 
   /** Handles the report of a host that connects, or reconnects, after recovery. */
-  #late(host: string, { kernels }: AgentHello): void {
+  #late(host: string, hello: AgentHello): void {
     const { table, lifecycle, reconciler, delivery } = this.#options;
-    for (const report of kernels) {
+    for (const report of hello.kernels) {
       if (this.#isDiscarded(host, report)) continue;
       const kernel = table.get(report.kernel);
       if (kernel === undefined) {
@@ -250,11 +260,41 @@ export class Recovery {
       delivery.catchUp(kernel, host, report);
       lifecycle.step(kernel, { kind: 'reconciled' });
     }
+    this.#takeAbsent(host, hello, false);
+  }
+
+  /** Handles the kernels that a host should have, and that its report lacks. */
+  #takeAbsent(host: string, { kernels, unreadLogs }: AgentHello, isEarly: boolean): void {
+    const { table, lifecycle } = this.#options;
     const named = new Set(kernels.map(({ kernel }) => kernel));
-    for (const kernel of table)
+    const lacksLog = (id: string): boolean => !named.has(id) && unreadLogs?.includes(id) === false;
+    for (const kernel of table) {
+      // The adoption of a reported kernel has dealt with the early reports.
+      if (named.has(kernel.id) || (isEarly && !kernel.life.isUnreported)) continue;
       for (const replica of [...kernel.members.values()])
-        if (replica.host === host && !named.has(kernel.id))
-          lifecycle.step(kernel, { kind: 'missing', replica });
+        if (replica.host === host)
+          lifecycle.step(kernel, { kind: 'missing', replica, hasNoLog: lacksLog(kernel.id) });
+    }
+    for (const [id, { hosts, stored }] of this.#sought) {
+      if (lacksLog(id)) hosts.delete(host);
+      const isKnown = table.get(id) !== undefined || this.#awaited.has(id) || table.wasRemoved(id);
+      if (isKnown || hosts.size === 0) this.#sought.delete(id);
+      if (!isKnown && hosts.size === 0) this.#addLost(stored);
+    }
+  }
+
+  /** Adds a kernel whose hosts have all lost its log. Its next cell restores it from the store. */
+  #addLost(stored: StoredKernel): void {
+    const { table, loop, log, onNamed } = this.#options;
+    if (this.#isForeign(stored)) return;
+    const kernel = kernelOf(stored, table.newSession(), 'lost');
+    kernel.own.life.isUnreported = true;
+    table.add(kernel);
+    onNamed(kernel);
+    log.warn({ kernel: kernel.id }, 'no host has the log of a kernel: it returns from the store');
+    const { need, gpuType, replicas } = kernel.meta;
+    const { session } = kernel;
+    loop.post({ kind: 'session-opened', session, need, gpuType, replicas, isStored: true });
   }
 
   #adopt(reports: Reports, isUnreported = false): void {
@@ -281,7 +321,8 @@ export class Recovery {
    * Whether the kernel and the current policy differ in whether a process lives only for one cell.
    * This gateway cannot take over such a kernel, which stays untouched on its hosts.
    */
-  #isForeign({ kernel, meta }: KernelReport): boolean {
+  #isForeign({ meta }: StoredKernel): boolean {
+    const { kernel } = meta;
     const { log } = this.#options;
     const isPerCell = meta.visits === true;
     if (isPerCell === this.#options.isPerCell) return false;

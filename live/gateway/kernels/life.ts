@@ -30,6 +30,8 @@ export interface Member {
   givenUp: boolean;
   /** the replica's host has reported without it, as when its data directory is not mounted */
   isMissing?: boolean;
+  /** the replica's host has also said that it has no unreadable log of the kernel */
+  hasNoLog?: boolean;
   /** the replica's host has announced that its time limit is near, so it will not return */
   isExpiring?: boolean;
   /** Raft log index that the replica must have applied before a heartbeat can mark it as ready */

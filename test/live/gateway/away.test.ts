@@ -136,6 +136,52 @@ for (const [how, names, end] of ENDS_OF_WAIT)
     assert.equal([...log().units.keys()], names);
   });
 
+const EMPTY_HOSTS: [string, number, KitOptions][] = [
+  ['its only host', 1, {}],
+  ['all three hosts', 3, {}],
+  ['the host of a per-cell kernel', 1, { policy: batchFcfs }],
+];
+for (const [which, hosts, options] of EMPTY_HOSTS)
+  for (const isLate of [false, true])
+    test(`a kernel returns from the store if ${which} came back empty${isLate ? ', and late' : ''}`, async () => {
+      const { agents, id, log, replaceGateway } = await site(hosts, true, options);
+      await pause(LONG_MS);
+      agents.save(id);
+      agents.powerOff();
+      kit.controlPlane.close();
+      agents.groups.get(id)!.members.clear();
+      // The second gateway must find the kernel although no cell has run under the first.
+      for (const _ of [1, 2]) {
+        await replaceGateway(isLate ? agents.hosts.slice(0, 1) : agents.hosts);
+        await pause(LONG_MS);
+        for (const host of isLate ? agents.hosts : []) agents.hello(host);
+        await pause(LONG_MS);
+      }
+      const again = new Client('s').attach(kit.controlPlane, id);
+      const first = again.run('set b', IN_NOTEBOOK);
+      await again.reply(first);
+      await again.reply(again.run('set b'));
+      assert.equal([...log().units.keys()], ['a', 'b']);
+    });
+
+test('a new gateway keeps a kernel whose host is empty and that no store has', async () => {
+  const { agents, id, kernel, host, log, replaceGateway } = await site(1, false);
+  await pause(LONG_MS);
+  const { members } = agents.groups.get(id)!;
+  const replica = members.get(kernel.executor)!;
+  kit.controlPlane.close();
+  members.clear();
+  await replaceGateway();
+  await pause(LONG_MS);
+  const again = new Client('s').attach(kit.controlPlane, id);
+  const cell = again.run('set b', IN_NOTEBOOK);
+  assert.match(JSON.stringify(await again.reply(cell, 'display_data')), 'does not find it');
+  members.set(kernel.executor, replica);
+  agents.hello(host);
+  await again.reply(cell);
+  assert.equal([...log().units.keys()], ['a', 'b']);
+});
+
 const STALLS: [string, number, boolean, KitOptions][] = [
   ['the only host', 1, true, {}],
   ['the only host of a per-cell kernel', 1, true, { policy: batchFcfs }],

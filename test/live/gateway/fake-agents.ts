@@ -365,6 +365,7 @@ export class FakeAgents {
       describesSetup: !this.isOld,
       hasSimulatedGpus: this.#realGpus === undefined,
       ...this.#gpuReport(host),
+      ...(!this.isOld && { unreadLogs: [] }),
       pooled: [...this.pooled.get(host)!],
     };
   }

@@ -88,7 +88,7 @@ export type LifeEvent =
   /** The host's time limit is near. */
   | { kind: 'host-expiring'; host: string }
   /** The host's report does not name the replica. */
-  | { kind: 'missing'; replica: Member }
+  | { kind: 'missing'; replica: Member; hasNoLog?: boolean }
   /**
    * The replica's host is lost. With `given-up`, only this kernel has stopped waiting for the
    * silent host, and the scheduler has yet to be told.

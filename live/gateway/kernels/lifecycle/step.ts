@@ -113,7 +113,10 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
       if (replica.host === host) replica.isExpiring = true;
   },
   reported,
-  missing: (context, { replica }) => missing(context, replica),
+  missing: (context, { replica, hasNoLog = false }) => {
+    replica.hasNoLog = hasNoLog;
+    missing(context, replica);
+  },
   'host-lost': hostLost,
   'given-up': hostLost,
   'executor-gone': ({ kernel }, { member }) => kernel.members.delete(member),
