@@ -120,8 +120,8 @@ services:
     # Lets it keep sending heartbeats while kernels use all CPUs.
     cap_add: [SYS_NICE]
     command: [agent, *config, *keys, *data, *workspace]
-    # Time to interrupt running cells, and to save the variables of all notebooks.
-    stop_grace_period: 180s
+    # Longer than any handOverMs. The agent limits its own stop, to that and three more minutes.
+    stop_grace_period: 600h
 
   # docker compose run --rm doctor: checks this machine with the agent's settings and permissions.
   doctor:

@@ -118,9 +118,9 @@ services:
       - /var/lib/notebookos:/var/lib/notebookos
       - /srv/notebooks:/srv/notebooks
     secrets: [agents.keys]
-    # Allows for handOverMs, plus three minutes to save large variables. The new agent starts once
-    # the old agent has released its data.
-    stop_grace_period: 200s
+    # Longer than any handOverMs. The agent limits its own stop, to that and three more minutes.
+    # The new agent starts once the old agent has released its data.
+    stop_grace_period: 600h
     # What lets it come before the work of kernels on a busy node.
     cap_add: [SYS_NICE]
     deploy:

@@ -138,7 +138,8 @@ Environment=XDG_RUNTIME_DIR=/run/${NAME}
 Delegate=yes
 ${DELEGATED}
 KillMode=mixed
-TimeoutStopSec=180
+# The agent limits its own stop, to handOverMs and three more minutes.
+TimeoutStopSec=infinity
 # One user's kernel must not stop the service by running out of memory or threads.
 OOMPolicy=continue
 TasksMax=infinity

@@ -7,8 +7,6 @@ import { interruption } from '../../arguments.ts';
 
 /** Environment variable that tells a child process to exit when its parent is gone. */
 const CHILD = 'NBOS_CHILD';
-/** Grace period for a child to shut down after its parent is gone. */
-const ORPHAN_END_MS = 5_000;
 
 /** A process of the system that `nbos up --split` starts. */
 export interface Child {
@@ -16,8 +14,8 @@ export interface Child {
   readonly pid: number;
   /** resolves when the child process ends, with its exit code, signal or spawn error as text */
   readonly ended: Promise<string>;
-  /** Sends SIGTERM, then SIGKILL if the grace period runs out. */
-  stop(): Promise<void>;
+  /** Sends SIGTERM, then SIGKILL if the child outlasts its handover and its last save. */
+  stop(handOverMs?: number): Promise<void>;
 }
 
 /** The command line that starts another instance of this program. */
@@ -62,7 +60,8 @@ export async function startChild(
     process_.stderr.on('data', () => void timer.refresh());
   });
   const first = await Promise.race([ready, ended.then(() => undefined), late]);
-  const child = { name, pid: process_.pid ?? 0, ended, stop: () => stopped(name, process_, ended) };
+  const stop = (handOverMs = 0) => stopped(name, process_, ended, handOverMs + MAX_STOP_MS);
+  const child = { name, pid: process_.pid ?? 0, ended, stop };
   if (first !== undefined) return { child, ready: first };
   await child.stop();
   const reason = said.trim().split('\n').at(-1) ?? '';
@@ -79,7 +78,7 @@ export function endWithParent(): void {
   for (const stream of [stdin, stdout, stderr]) stream.on('error', () => undefined);
   stdin.once('close', () => {
     interruption.abort();
-    setTimeout(() => process.exit(1), ORPHAN_END_MS).unref();
+    setTimeout(() => process.exit(1), MAX_STOP_MS).unref();
   });
   stdin.resume();
   stdin.unref();
@@ -92,12 +91,17 @@ function endOf(child: ChildProcess): Promise<string> {
   });
 }
 
-async function stopped(name: string, child: ChildProcess, ended: Promise<string>): Promise<void> {
+async function stopped(
+  name: string,
+  child: ChildProcess,
+  ended: Promise<string>,
+  limitMs: number,
+): Promise<void> {
   child.kill('SIGTERM');
-  if (!(await isOverWithin(ended, MAX_STOP_MS))) {
+  if (!(await isOverWithin(ended, limitMs))) {
     child.kill('SIGKILL');
     process.stderr.write(
-      `nbos: ${name} did not end within ${MAX_STOP_MS / 1000} s and was killed. The next start removes what it has left.\n`,
+      `nbos: ${name} did not end within ${limitMs / 1000} s and was killed. The next start removes what it has left.\n`,
     );
   }
   await ended;

@@ -49,6 +49,7 @@ import {
 import type { Settings } from '../settings/settings.ts';
 import { hostId } from '../site/host-id.ts';
 import { HostLimits } from '../site/host-limits.ts';
+import { closeAgents } from './close-agents.ts';
 import { logReaderOf, openLog } from './log.ts';
 import { processesOf } from './run-agent.ts';
 import { untilInterrupted } from './until-interrupted.ts';
@@ -110,7 +111,7 @@ export async function joinSystem(
   await untilInterrupted();
   wait.close();
   await agent.handOver();
-  await agent.close();
+  await closeAgents([agent]);
   process.exit(0);
 }
 

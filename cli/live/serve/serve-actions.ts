@@ -5,6 +5,7 @@ import type { LoadPolicy } from '../options/system-options.ts';
 import { hostSettings } from '../settings/site-file.ts';
 import { joinedArguments } from '../site/joined.ts';
 import { endWithParent } from './children.ts';
+import { closeAgents } from './close-agents.ts';
 import { openLog } from './log.ts';
 import { putSessionFirst } from './session-first.ts';
 import { untilInterrupted } from './until-interrupted.ts';
@@ -63,6 +64,6 @@ export async function serveAgent(typed: Arguments): Promise<void> {
   process.stdout.write(`ready ${id}\n`);
   await untilInterrupted();
   await agent.handOver();
-  await agent.close();
+  await closeAgents([agent]);
   process.exit(0);
 }

@@ -1,7 +1,17 @@
 import { interruption } from '../../arguments.ts';
 
-/** Resolves on Ctrl-C or SIGTERM. */
+/** Resolves on Ctrl-C, SIGTERM or the close of the terminal. Only a further Ctrl-C exits at once. */
 export function untilInterrupted(): Promise<void> {
+  // A stop can bring several signals: from the terminal and a parent, or from Docker and systemd.
+  for (const name of ['SIGTERM', 'SIGHUP']) {
+    // Without any listener, even for a moment, the signal would kill the process.
+    const others = process.listeners(name as NodeJS.Signals);
+    process.on(name, () => interruption.abort());
+    for (const listener of others) process.off(name, listener);
+  }
+  // Writes to a closed terminal fail.
+  for (const stream of [process.stdout, process.stderr])
+    stream.removeAllListeners('error').on('error', () => undefined);
   const { signal } = interruption;
   return new Promise((resolve) => {
     if (signal.aborted) resolve();

@@ -22,6 +22,7 @@ import { commandLineOf, settingsOf } from '../settings/flags.ts';
 import { isOwnHost } from '../settings/site-file.ts';
 import { gatewayStart } from '../site/remembered.ts';
 import { type Child, endWithParent, startChild } from './children.ts';
+import { closeAgents } from './close-agents.ts';
 import { startDoctorRounds } from './doctor-rounds.ts';
 import { leavesRoot } from './leave-root.ts';
 import { openLog } from './log.ts';
@@ -133,7 +134,7 @@ async function serveTogether(
   }
   await untilInterrupted();
   await gateway.close(true);
-  await Promise.all(agents.map((agent) => agent.close()));
+  await closeAgents(agents);
 }
 
 /** Runs the gateway as a child process. Hosts are children too with --split, else in-process. */
@@ -141,6 +142,7 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: NotifyReady
   const data = dataFolder(textOf(given, 'data'));
   const children: Child[] = [];
   let agents: Agent[] = [];
+  let handOverMs = 0;
   try {
     const quiet = isSet(given, 'quiet') ? ['--quiet'] : [];
     const words = ['gateway', ...commandLineOf(settingsOf(given)), ...quiet];
@@ -148,6 +150,7 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: NotifyReady
     children.push(child);
     const cluster = knownCluster(data);
     if (isSet(given, 'split')) {
+      handOverMs = cluster.limits['handOverMs'] ?? 0;
       const started = await Promise.all(
         cluster.hosts.map(({ id }) =>
           startChild(`host ${id}`, ['agent', '--host', id, '--data', data], START_MS),
@@ -164,8 +167,8 @@ async function serveSplit(given: Arguments, load: LoadPolicy, ready: NotifyReady
     if (restarts) children[0] = await keepRestarting(child, words);
     await untilInterrupted();
   } finally {
-    await Promise.all(children.map((child) => child.stop()));
-    await Promise.all(agents.map((agent) => agent.close()));
+    await Promise.all(children.map((child) => child.stop(handOverMs)));
+    await closeAgents(agents);
   }
 }
 

@@ -121,6 +121,31 @@ testWithPart(test, missing, 'split parts end when what started them is killed', 
   await stop(alone);
 });
 
+const STOPS: [string, NodeJS.Signals[]][] = [
+  ['a closed terminal', ['SIGHUP']],
+  ['several signals', ['SIGINT', 'SIGTERM', 'SIGHUP']],
+];
+for (const [what, signals] of STOPS)
+  testWithPart(test, missing, `a stop by ${what} saves the running cell`, async () => {
+    const data = join(home, signals.join('-'));
+    const words = ['up', '--hosts', '1', '--port', '0', '--data', data, '--workspace', work];
+    const exec = ['exec', join(work, `${signals.length}.ipynb`), '--create'];
+    const up = await start(words);
+    const code = `import time; steps = 7; open(${JSON.stringify(`${data}.runs`)}, 'w'); time.sleep(3600)`;
+    await works([...exec, code, '--detach'], env);
+    await eventually(async () => existsSync(`${data}.runs`));
+    for (const signal of signals) up.child.kill(signal);
+    await up.end;
+    assert.is(up.child.exitCode, 0);
+    const again = await start(words);
+    try {
+      await runNbos([...exec, 'pass'], env);
+      assert.match(await works([...exec, 'print(steps)'], env), '7');
+    } finally {
+      await stop(again);
+    }
+  });
+
 function isAlive(pid: number): boolean {
   try {
     return process.kill(pid, 0);

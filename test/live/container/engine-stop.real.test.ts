@@ -67,6 +67,26 @@ testWithPart(
 testWithPart(
   test,
   missingEngines,
+  "the SIGTERM of a reboot with live-restore keeps a cell's progress",
+  async () => {
+    const { client, done } = await startTraining();
+    for (const { Id, State } of [...(await containers('pooled')), ...(await containers('kernel'))])
+      if (State === 'running') await machine.docker.getContainer(Id).kill({ signal: 'SIGTERM' });
+    assert.is((await done)['ename'], 'ServerStopped');
+    await client.run('pass', CELL);
+    assert.match((await client.run('print(steps)', CELL)).text, /^7$/m);
+    const workers = `import multiprocessing
+for _ in range(50):
+    worker = multiprocessing.get_context('fork').Process(target=time.sleep, args=(3600,))
+    worker.start(); worker.terminate(); worker.join()
+print(worker.exitcode)`;
+    assert.match((await client.run(workers, CELL)).text, /^-15$/m);
+  },
+);
+
+testWithPart(
+  test,
+  missingEngines,
   'Docker does not wait for an agent that was killed',
   async () => {
     const { done } = await startTraining();

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { durationOf } from '../../../core/config/duration.ts';
 import { MAX_STOP_MS } from '../../../live/stop-times.ts';
 import { PROJECT_ROOT } from '../../skip.ts';
 import { works } from '../commands/run-nbos.ts';
@@ -35,17 +36,19 @@ test('both units fit on one machine, and wait for the workspace', () => {
   assert.is.not(folders[0], folders[1]);
 });
 
+const SCHEMA = readFileSync(join(PROJECT_ROOT, 'docs/reference/site.schema.json'), 'utf8');
+const MAX_HAND_OVER_MS = Number(/"handOverMs":.*"maximum":(\d+)/.exec(SCHEMA)![1]);
+
 for (const file of [
   'live/systemd/nbos-agent.service',
   'cli/live/install/layout.ts',
   'compose.yaml',
   'live/swarm/stack.yaml',
 ])
-  test(`${file} lets the agent hand over, save and stop`, () => {
+  test(`${file} lets the agent save and stop after the longest handover`, () => {
     const text = readFileSync(join(PROJECT_ROOT, file), 'utf8');
-    const [, seconds] = /(?:TimeoutStopSec=|stop_grace_period: )(\d+)s?$/m.exec(text)!;
-    const handOverMs = Number(/handOverMs=(\d+)/.exec(text)?.[1] ?? 0);
-    assert.ok(Number(seconds) * 1000 >= handOverMs + MAX_STOP_MS);
+    const [, wait] = /(?:TimeoutStopSec=|stop_grace_period: )(.*)$/m.exec(text)!;
+    assert.ok(wait === 'infinity' || durationOf(file, wait!) >= MAX_HAND_OVER_MS + MAX_STOP_MS);
   });
 
 test.run();

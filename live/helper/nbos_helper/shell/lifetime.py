@@ -5,9 +5,16 @@ import fcntl
 import os
 import signal
 import socket
+import threading
 
 # Docker stops a kernel's container with this signal. Keep it in sync with container/lifeline.ts.
 STOP_SIGNAL = 37
+
+
+class Lifeline:
+    descriptor = -1
+    # `mask` is the set of signals that a thread had blocked before it began to fork.
+    forking = threading.local()
 
 
 def end_with_agent(path: str) -> None:
@@ -21,13 +28,34 @@ def end_with_agent(path: str) -> None:
         fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
         lifeline.connect(path)
         fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
-        descriptor = lifeline.detach()
-
-    def report_stop(*_: object) -> None:
-        with contextlib.suppress(OSError):
-            os.write(descriptor, b'.')
-
+        Lifeline.descriptor = lifeline.detach()
     signal.signal(STOP_SIGNAL, report_stop)
+    # With `live-restore`, Docker stops no container at a reboot, and every process gets SIGTERM.
+    if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+        signal.signal(signal.SIGTERM, report_stop)
+        os.register_at_fork(before=hold_sigterm, after_in_parent=release_sigterm,
+                            after_in_child=let_sigterm_kill)
+
+
+def report_stop(*_: object) -> None:
+    with contextlib.suppress(OSError):
+        os.write(Lifeline.descriptor, b'.')
+
+
+def hold_sigterm() -> None:
+    """Python would drop a SIGTERM that reaches a new child before its handler is reset."""
+    Lifeline.forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+
+
+def release_sigterm() -> None:
+    signal.pthread_sigmask(signal.SIG_SETMASK, Lifeline.forking.mask)
+
+
+def let_sigterm_kill() -> None:
+    """A forked worker must end on SIGTERM, which is how multiprocessing ends it."""
+    if signal.getsignal(signal.SIGTERM) is report_stop:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    release_sigterm()
 
 
 def volunteer_for_oom_killer(is_first: bool) -> None:
