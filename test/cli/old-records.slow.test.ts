@@ -29,6 +29,7 @@ const RELEASES = [
   '19b1e0f4',
   '06108c82',
   'd17c6638',
+  '3dbb4ef8',
 ];
 const OTHERWISE =
   /^From the record alone, because this version's scheduler does not reproduce the run\./m;
@@ -264,7 +265,7 @@ test('a long record is divided into parts, and each cell counts once', () =>
     assert.ok(Math.abs(totals.heldGpuHours / summary.bound_gpu_hours - 1) < 0.01);
   }));
 
-for (const release of ['19b1e0f4', '06108c82', 'd17c6638'])
+for (const release of ['19b1e0f4', '06108c82', 'd17c6638', '3dbb4ef8'])
   test(`${release}: a run on shared GPUs, of a trace with their memory, opens as recorded`, () =>
     inFolder(async (dir) => {
       const trace = dataFile(`releases/${release}/recorded-class`);

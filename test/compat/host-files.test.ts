@@ -1,9 +1,11 @@
-import { existsSync, readdirSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { kernelsWithSentCells, withJournal } from '../../cli/live/exec/cell-journal.ts';
 import { Overflow } from '../../live/agent/raft/overflow.ts';
 import { readVerdicts } from '../../live/agent/trial/verdicts.ts';
-import { dataFile } from '../traces/scratch.ts';
+import { dataFile, scratchFolder } from '../traces/scratch.ts';
 
 for (const release of readdirSync(dataFile('releases'))) {
   const folder = dataFile(`releases/${release}/host`);
@@ -27,6 +29,20 @@ for (const release of readdirSync(dataFile('releases'))) {
       { type: 'put', key: 'kept', value: Buffer.from('value') },
       { type: 'del', key: 'gone' },
     ]);
+  });
+
+  const appended = join(folder, 'appended-cells.json');
+  if (!existsSync(appended)) continue;
+
+  test(`${release}: the cells that nbos exec has appended are read`, async () => {
+    const state = scratchFolder();
+    process.env['XDG_STATE_HOME'] = state;
+    cpSync(appended, join(state, 'nbos/cells/kernel.json'));
+    assert.equal(kernelsWithSentCells('server:a.ipynb'), ['kernel']);
+    await withJournal('kernel', ({ appended, undos }) => {
+      assert.equal(appended, [{ id: 'appended', code: 'x = 1', count: 1 }]);
+      assert.equal(undos, [{ count: 2, to: 0 }]);
+    });
   });
 }
 

@@ -19,6 +19,8 @@ export interface SiteFacts {
   readonly single?: string;
   /** A machine that the gateway of a third site, in `renting/`, has failed to give back. */
   readonly rented?: string;
+  /** The path of an administrator's notebook whose kernel was shut down. */
+  readonly closed?: string;
 }
 
 /** Starts a gateway that rents one machine. The path of its program follows. */

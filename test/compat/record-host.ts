@@ -1,8 +1,10 @@
 // Has a release write the files of a host that a recorded site lacks, for host-files.test.ts.
 // Usage: node dist/test/compat/record-host.js BUILT_CHECKOUT COMMIT
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import type { withJournal } from '../../cli/live/exec/cell-journal.ts';
 import type { Overflow } from '../../live/agent/raft/overflow.ts';
 import type { writeVerdict } from '../../live/agent/trial/verdicts.ts';
 import { dataFile } from '../traces/scratch.ts';
@@ -25,3 +27,20 @@ const overflow = await log.Overflow.open(folder);
 await overflow.append([{ type: 'put', key: 'kept', value: Buffer.from('value') }]);
 await overflow.append([{ type: 'del', key: 'gone' }]);
 overflow.close();
+
+const journalModule = resolve(checkout, 'dist/cli/live/exec/cell-journal.js');
+if (existsSync(journalModule)) {
+  const state = mkdtempSync(join(tmpdir(), 'nbos-state-'));
+  process.env['XDG_STATE_HOME'] = state;
+  const release: { withJournal: typeof withJournal } = await import(
+    pathToFileURL(journalModule).href
+  );
+  await release.withJournal('kernel', (journal) => {
+    journal.notebook = 'server:a.ipynb';
+    journal.sent.push({ id: 'sent', code: 'y = 2', sentAt: 1 });
+    journal.appended.push({ id: 'appended', code: 'x = 1', count: 1 });
+    journal.undos.push({ count: 2, to: 0 });
+  });
+  copyFileSync(join(state, 'nbos/cells/kernel.json'), join(folder, 'appended-cells.json'));
+  rmSync(state, { recursive: true });
+}

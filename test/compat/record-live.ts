@@ -103,6 +103,16 @@ async function keepUp(): Promise<string> {
   return archived;
 }
 
+/** Runs a notebook and shuts its kernel down. Returns the notebook's path. */
+async function closeNotebook(): Promise<string> {
+  const path = 'closed.ipynb';
+  const cells = [{ cell_type: 'raw', source: 'x', metadata: {} }];
+  const content = { nbformat: 4, nbformat_minor: 5, metadata: {}, cells };
+  await send(system.token, 'PUT', `/api/contents/${path}`, { type: 'notebook', content });
+  await send(system.token, 'DELETE', `/api/kernels/${await notebook(system.token, path)}`, {});
+  return path;
+}
+
 /** Fills the formats that came with jobs. Returns the id of the job. */
 async function runJob(token: string): Promise<string> {
   await send(token, 'PUT', '/nbos/secrets/API_KEY', { value: SECRET });
@@ -190,9 +200,11 @@ try {
   const help = await nbos('--help', '--all');
   const [hasUpkeep, hasJobs] = [help.includes('nbos backup'), help.includes('nbos jobs')];
   const hasLab = help.includes('nbos login');
+  const hasExec = help.includes('nbos exec');
   mkdirSync(join(site, 'workspace'));
   const settings = ['forgetAfterDays=0.00005', `mostTokenDays=${LIFE_DAYS}`];
   if (hasJobs) settings.push(`jobDays=${LIFE_DAYS}`);
+  if (hasExec) settings.push(`keepDeletedDays=${LIFE_DAYS}`);
   const later = [
     '--trust-users',
     ...settings.flatMap((each) => ['--set', each]),
@@ -214,6 +226,7 @@ try {
   const admin = await notebook(system.token, 'admin.ipynb');
   const kept = hasJobs ? ['number = 41', '%keep early'] : [];
   const ann = await notebook(token, `${home}ann.ipynb`, [...kept, ...CELLS]);
+  const closed = hasExec ? { closed: await closeNotebook() } : {};
   const surface = await surfaceOf(system, admin);
   const job = hasJobs ? { job: await runJob(token) } : {};
   const kernels = { admin, ann, ...(hasUpkeep ? { archived: await keepUp() } : {}) };
@@ -222,7 +235,16 @@ try {
   const single = hasLab ? { single: await runSingleHost() } : {};
   const listsRentals = existsSync(join(checkout, 'dist/live/gateway/hosts/rental-list.js'));
   const rented = listsRentals ? { rented: await runRentingSite() } : {};
-  const facts: SiteFacts = { token, file, kernels, hasUpkeep, ...job, ...single, ...rented };
+  const facts: SiteFacts = {
+    token,
+    file,
+    kernels,
+    hasUpkeep,
+    ...job,
+    ...single,
+    ...rented,
+    ...closed,
+  };
   writeFileSync(join(site, 'facts.json'), JSON.stringify(facts));
   gateway.kill('SIGTERM');
   await once(gateway, 'exit');

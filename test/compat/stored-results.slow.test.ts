@@ -67,6 +67,13 @@ const RELEASES = {
     atEnd: 50.09,
     compared: [15.37, 21.37],
   },
+  '3dbb4ef8': {
+    cells: 24,
+    provisioned: 50.38,
+    bound: 11.49,
+    atEnd: 50.09,
+    compared: [15.37, 21.37],
+  },
 };
 
 /** A copy of what `record-simulator.ts` had a release write. */
@@ -156,9 +163,14 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     }
     for (const { title } of tables) assert.ok(experiment.includes(title), title);
     // From 916ed3fd on, releases have the corrections that the warning is about.
-    const isCorrected = ['916ed3fd', '1d5c794e', '19b1e0f4', '06108c82', 'd17c6638'].includes(
-      release,
-    );
+    const isCorrected = [
+      '916ed3fd',
+      '1d5c794e',
+      '19b1e0f4',
+      '06108c82',
+      'd17c6638',
+      '3dbb4ef8',
+    ].includes(release);
     for (const page of [run, comparison, experiment])
       assert.is(page.includes('An earlier release'), !isCorrected);
     assert.not.match(run + comparison + experiment, /undefined|NaN/);
@@ -251,6 +263,7 @@ for (const release of [
   '19b1e0f4',
   '06108c82',
   'd17c6638',
+  '3dbb4ef8',
 ])
   test(`${release}: the columns of every CSV file keep their positions`, async () => {
     const cwd = storedBy(release);

@@ -14,7 +14,13 @@ import { refusal } from '../gpu/refusal.ts';
 const SCRATCH = scratchFolder();
 const RELEASES = join(PROJECT_ROOT, 'test/data/releases');
 /** The options that `record-live.ts` has given to the releases. */
-const CHOSEN = ['forgetAfterDays', 'mostTokenDays', 'jobDays', 'patienceLeastMs'];
+const CHOSEN = [
+  'forgetAfterDays',
+  'mostTokenDays',
+  'jobDays',
+  'keepDeletedDays',
+  'patienceLeastMs',
+];
 const JOINED: Settings = { listen: '127.0.0.1:7400', 'gpus-per-host': 2 };
 
 const newData = (): string => mkdtempSync(join(SCRATCH, 'data-'));
