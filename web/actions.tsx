@@ -86,7 +86,7 @@ const ACTIONS = {
     warning: (row) => {
       if (row.kernel?.job) return 'The job is killed at once. nbos cancel would let it clean up.';
       const days = row.kernel?.keptDays ?? 0;
-      const kept = `Its variables are kept for ${days} days: reopen the notebook to restore them.`;
+      const kept = `Its variables are kept for ${days} days: the reopened notebook starts empty, and offers them.`;
       return `Any running cell stops. ${days === 0 ? 'All its variables are lost.' : kept}`;
     },
     losesHeld: true,

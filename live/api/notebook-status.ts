@@ -161,6 +161,8 @@ export interface NotebookStatus {
    * message for the user on which cells the last shutdown ended; cleared when the next cell is sent
    */
   loss?: string;
+  /** the name with which `%undo` restores the variables from before the last shutdown */
+  shutdownState?: string;
   /** the Jupyter input_request (a prompt) for which the cell `msgId` awaits the user's answer */
   input?: { msgId: string; header: unknown; content: unknown };
 }

@@ -64,6 +64,10 @@ export interface KernelMeta {
   file?: string;
   /** When the kernel was shut down, in ms since the epoch. 0 or absent while it is in use. */
   removedAt?: number;
+  /** True if the gateway has shut the kernel down unasked. It then reopens with its variables. */
+  wasAbandoned?: boolean;
+  /** The named state that has the variables from before the kernel's last shutdown. */
+  shutdownState?: ShutdownState;
   /**
    * When the kernel's client left while cells kept running, in ms since the epoch. 0 or absent once
    * a client has reattached.
@@ -138,6 +142,19 @@ export interface KernelMeta {
   /** Id of the kernel that had this log, and went on without it while its host was away. */
   setAsideFrom?: string;
   recovered?: Recovered;
+}
+
+/** Names the variables that a kernel had when it was shut down. */
+export interface ShutdownState {
+  /** Counts the kernel's shutdowns, from 1. */
+  readonly number: number;
+  /** When the state is deleted, in ms since the epoch. */
+  readonly until: number;
+}
+
+/** The name by which `%undo` finds the state. */
+export function shutdownStateName({ number }: ShutdownState): string {
+  return `shutdown-${number}`;
 }
 
 /** An operator has continued the kernel without a majority of its replicas. */
@@ -397,6 +414,8 @@ export interface ResetEntry {
   v: 1;
   type: 'reset';
   epoch: number;
+  /** Keeps the present variables as this state. Set when a notebook is reopened. */
+  keeps?: ShutdownState;
 }
 
 /** Updates KernelMeta, as when the notebook is renamed or the kernel is shut down or reopened. */
@@ -421,6 +440,8 @@ export interface Annotation {
   cellGpuType?: string;
   replicas?: number;
   removedAt?: number;
+  wasAbandoned?: boolean;
+  shutdownState?: ShutdownState;
   detachedAt?: number;
   keepsRunning?: boolean;
   followers?: readonly string[];
@@ -438,6 +459,8 @@ const OPTIONAL = [
   'wholeGpus',
   'cellGpuType',
   'replicas',
+  'wasAbandoned',
+  'shutdownState',
   'detachedAt',
   'keepsRunning',
   'followers',

@@ -62,7 +62,12 @@ const DELTA: Shape = {
   stateBytes: isCount,
 };
 
+const isShutdownState = (value: unknown): boolean =>
+  hasShape(value, { number: isFromOne, until: isDuration });
+
 const DETACHMENT: Shape = {
+  wasAbandoned: optional((value) => typeof value === 'boolean'),
+  shutdownState: optional(isShutdownState),
   detachedAt: optional(isDuration),
   keepsRunning: optional((value) => typeof value === 'boolean'),
   followers: optional((sessions) => areAll(sessions, isText)),
@@ -181,7 +186,7 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     unnamedBytes: optional(isCount),
     lost: optional((hashes) => areAll(hashes, isText)),
   },
-  reset: { epoch: isCount },
+  reset: { epoch: isCount, keeps: optional(isShutdownState) },
   annotate: {
     path: optional(isText),
     cwd: optional(isText),

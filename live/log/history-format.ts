@@ -35,6 +35,8 @@ export interface StateLabel extends Origin {
   readonly nextCellId: string;
   /** The name that the user gave this state with `%keep`. A named state is never evicted. */
   readonly name?: string;
+  /** When a state that a shutdown has named expires, in ms since the epoch. */
+  readonly until?: number;
 }
 
 /** A kernel's undo history as plain data, for Raft snapshots and the object store. */
@@ -55,6 +57,7 @@ const STATE = {
   last: Number.isSafeInteger,
   nextCellId: isText,
   name: optional(isText),
+  until: optional(Number.isFinite),
   back: isDelta,
 };
 

@@ -1,6 +1,14 @@
 import { BlobCounts } from './blob-counts.ts';
 import { filesOf, isVariable } from './delta.ts';
-import type { Delta, HistoryLimits, SavedEntry, SubmitEntry, Unit } from './entries.ts';
+import {
+  type Delta,
+  type HistoryLimits,
+  type SavedEntry,
+  type ShutdownState,
+  type SubmitEntry,
+  shutdownStateName,
+  type Unit,
+} from './entries.ts';
 import {
   type Condition,
   HISTORY_FORMAT,
@@ -25,6 +33,8 @@ export interface PastState {
 export const CHANGED_NAMES = 6;
 const CODE_CHARS = 40;
 export const CELL_ID_CHARS = 64;
+/** A kernel keeps the variables of this many shutdowns. */
+export const MAX_SHUTDOWN_STATES = 20;
 const EMPTY: Origin = { count: 0, code: '', changed: [] };
 
 /**
@@ -63,6 +73,11 @@ export class History {
     return this.states.filter(({ label }) => label.name !== undefined);
   }
 
+  /** The named states that shutdowns have left. `undoStates` and `undoMb` do not apply to them. */
+  get ofShutdowns(): PastState[] {
+    return this.states.filter(({ label }) => label.until !== undefined);
+  }
+
   pastUnits(): Unit[] {
     return this.states.flatMap(({ back }) => present(back));
   }
@@ -76,13 +91,13 @@ export class History {
   }
 
   /**
-   * Sets the limits of the undo history. A limit of 0 states deletes all states, even named ones.
-   * `count` is the execution count of the last cell whose changes are in `units`.
+   * Sets the limits of the undo history. A limit of 0 states deletes all states but those of
+   * shutdowns. `count` is the execution count of the last cell whose changes are in `units`.
    */
   setLimits(limits: HistoryLimits, count: number): void {
     if (this.limits.states === 0) this.head = this.units.size === 0 ? EMPTY : { ...EMPTY, count };
     this.limits = limits;
-    if (limits.states === 0) this.drop(() => true);
+    if (limits.states === 0) this.drop(({ label }) => label.until === undefined);
   }
 
   /**
@@ -100,6 +115,21 @@ export class History {
   keep(name: string, count: number, condition: Condition): void {
     this.drop(({ label }) => label.name === name);
     this.#push({ ...this.head, last: count, nextCellId: '', name }, condition);
+  }
+
+  /** Keeps the current state for a notebook that is reopened after a shutdown. */
+  keepForShutdown(state: ShutdownState, count: number, condition: Condition): void {
+    this.keep(shutdownStateName(state), count, condition);
+    const kept = this.states.at(-1)!;
+    kept.label = { ...kept.label, until: state.until };
+    for (const old of this.ofShutdowns.slice(0, -MAX_SHUTDOWN_STATES)) this.#remove(old);
+  }
+
+  /** Drops the states of shutdowns that have expired at `dateMs`. True if there were any. */
+  dropExpired(dateMs: number): boolean {
+    const expired = this.ofShutdowns.filter(({ label }) => label.until! <= dateMs);
+    for (const state of expired) this.#remove(state);
+    return expired.length > 0;
   }
 
   /**
@@ -233,9 +263,9 @@ export class History {
     this.head = EMPTY;
   }
 
-  /** The undo history as plain data for a snapshot, or undefined while undo is switched off. */
+  /** The undo history as plain data for a snapshot, or undefined if it is off and empty. */
   stored(): StoredHistory | undefined {
-    if (this.limits.states === 0) return undefined;
+    if (this.limits.states === 0 && this.states.length === 0) return undefined;
     const states = this.states.map(({ label, condition, back }) => {
       const dropped = [...back.keys()].filter((id) => back.get(id) === undefined);
       return { ...label, back: { units: present(back), dropped, ...condition } };

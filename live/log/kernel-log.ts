@@ -6,6 +6,7 @@ import type {
   KernelMeta,
   LogEntry,
   ResetEntry,
+  ShutdownState,
   StartEntry,
   StateEntry,
   SubmitEntry,
@@ -223,6 +224,7 @@ export class KernelLog {
     this.#enterEpoch(entry.epoch);
     this.executor = entry.executor;
     this.activeAt = Math.max(this.activeAt, entry.startedAt ?? 0);
+    if (this.history.dropExpired(entry.startedAt ?? 0)) this.changedAt = this.applied;
     this.count = entry.count;
     cell.start = entry;
     this.running = cell;
@@ -352,7 +354,7 @@ export class KernelLog {
     this.stateBytes = stateBytes;
   }
 
-  #reset({ epoch }: ResetEntry): boolean {
+  #reset({ epoch, keeps }: ResetEntry): boolean {
     if (epoch <= this.epoch) return false;
     this.#enterEpoch(epoch);
     for (const [cell, { submit, start }] of [...this.open]) {
@@ -367,7 +369,7 @@ export class KernelLog {
       };
       this.#close(cell, submit, start, { type: 'abort', won: true, entry: abort });
     }
-    this.history.reset();
+    this.resetHistory(keeps);
     this.revision++;
     this.changedAt = this.applied;
     this.resetAt = this.applied;
@@ -379,6 +381,12 @@ export class KernelLog {
     this.count = 0;
     this.resets++;
     return true;
+  }
+
+  /** Clears the variables and unnamed states. With `keeps`, the variables become that state. */
+  resetHistory(keeps: ShutdownState | undefined): void {
+    if (keeps && this.count > 0) this.history.keepForShutdown(keeps, this.count, this.condition);
+    this.history.reset();
   }
 
   #enterEpoch(epoch: number): void {

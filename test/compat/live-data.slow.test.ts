@@ -68,6 +68,20 @@ async function assertVariables({ system }: Site, token: string, kernel: string, 
   assert.match(text, new RegExp(`^${note}whole\n$`), text + JSON.stringify(reply));
 }
 
+/** Checks that a notebook which was shut down starts empty, and can get its variables back. */
+async function assertClosedNotebook(site: Site, path: string) {
+  const { system } = site;
+  const body = JSON.stringify({ path, name: '', type: 'notebook', kernel: { name: 'python3' } });
+  const { kernel } = await system.json<{ kernel: { id: string } }>('/api/sessions', {
+    method: 'POST',
+    body,
+  });
+  const client = await system.client(kernel.id);
+  assert.is((await client.run(CHECK)).reply['ename'], 'NameError');
+  assert.is((await client.run('%undo shutdown-1')).reply['status'], 'ok');
+  await assertVariables(site, system.token, kernel.id);
+}
+
 /** Checks the formats that came with jobs. */
 async function assertFormatsOfJobs(site: Site) {
   const { system, token, kernels, job } = site;
@@ -161,6 +175,7 @@ for (const release of readdirSync(RELEASES).filter((each) =>
       assert.is((await system.json<{ state: string }>('/nbos/workloads/played')).state, 'done');
       const voter = await Following.open(join(site.folder, 'voter'));
       assert.equal(voter.kept(), VOTER_STATE);
+      if (site.closed !== undefined) await assertClosedNotebook(site, site.closed);
       if (site.job !== undefined) await assertFormatsOfJobs(site);
       if (site.single === undefined) return;
 

@@ -8,7 +8,7 @@ import { ask, CHANGE_MS } from './ask.ts';
 import type { Application, Kernel, Lab, NotebookPanel, Widget } from './jupyterlab.ts';
 import { openMenu } from './menu.ts';
 import { Reattachment } from './reattachment.ts';
-import { duplicate } from './variables.ts';
+import { duplicate, undo } from './variables.ts';
 import { detailsOf, summaryOf, toneOf } from './wording.ts';
 
 const POLL_MS = 1_000;
@@ -132,7 +132,10 @@ class Indicator {
           showErrorMessage('The notebook was not duplicated', message),
         );
     };
-    openMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request), fork);
+    openMenu(this.#lab, this.#status, [left, bottom], (request) => this.#change(request), {
+      duplicate: fork,
+      undo: (name) => undo(this.#lab, this.#kernel!, name),
+    });
   }
 
   async #change(request: NotebookRequest): Promise<void> {

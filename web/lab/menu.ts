@@ -5,6 +5,12 @@ import { detailsOf } from './wording.ts';
 
 type Change = (request: NotebookRequest) => Promise<void>;
 
+interface VariableActions {
+  duplicate(): Promise<void>;
+  /** Restores the named state. */
+  undo(name: string): Promise<void>;
+}
+
 const OFFERED = [0, 0.25, 0.5, 1, 2, 4, 8];
 
 /**
@@ -15,16 +21,25 @@ export function openMenu(
   status: NotebookStatus,
   [x, y]: [number, number],
   change: Change,
-  duplicate: () => Promise<void>,
+  { duplicate, undo }: VariableActions,
 ): void {
   const commands = new lab.CommandRegistry();
   const menu = new lab.MenuSvg({ commands });
   menu.addClass('nbos-Menu');
   menu.addClass('jp-ThemedContainer');
+  const { shutdownState } = status;
   const groups = [
     detailsOf(status).map(text),
     choices(status, change),
     [
+      ...(shutdownState === undefined
+        ? []
+        : [
+            {
+              label: 'Restore variables from before the shutdown',
+              execute: () => undo(shutdownState),
+            },
+          ]),
       {
         label: 'Duplicate with variables',
         execute: duplicate,

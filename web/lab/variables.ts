@@ -9,8 +9,6 @@ import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
 
 const RESTORE = 'notebookos:restore-variables';
 const BUSY = 'Restoring waits for the running and queued cells, and undoes their changes too.';
-/** Agents of 0.3.0 send no `nbos_needs_force`, only the reasons and this last line. */
-const OLD_REFUSAL = /^(.*)\nTo undo anyway: .*--force$/s;
 
 /**
  * Adds "Restore variables to before this cell" to the context menu of code cells. `kernelOf`
@@ -25,18 +23,21 @@ export function addRestoreCommand(
   commands.addCommand(RESTORE, {
     label: 'Restore variables to before this cell',
     isVisible: () => kernelOf(shell.currentWidget) !== undefined,
-    execute: async () => {
+    execute: () => {
       const panel = shell.currentWidget!;
-      const kernel = kernelOf(panel)!;
-      const code = `%undo --before ${panel.content.activeCell.model.id}`;
-      if (
-        kernel.status !== 'busy' ||
-        (await dialog(lab, 'A cell is running', BUSY, 'Restore afterwards'))
-      )
-        await restore(lab, kernel, code);
+      return undo(lab, kernelOf(panel)!, `--before ${panel.content.activeCell.model.id}`);
     },
   });
   contextMenu.addItem({ command: RESTORE, selector: '.jp-Notebook .jp-CodeCell', rank: 11 });
+}
+
+/** Runs `%undo TARGET`, and shows the result in a dialog. */
+export async function undo(lab: Lab, kernel: Kernel, target: string): Promise<void> {
+  if (
+    kernel.status !== 'busy' ||
+    (await dialog(lab, 'A cell is running', BUSY, 'Restore afterwards'))
+  )
+    await restore(lab, kernel, `%undo ${target}`);
 }
 
 async function restore(lab: Lab, kernel: Kernel, code: string): Promise<void> {
@@ -47,7 +48,7 @@ async function restore(lab: Lab, kernel: Kernel, code: string): Promise<void> {
   };
   const { content } = await future.done;
   const { status, evalue = 'An earlier cell failed.' } = content;
-  const needsForce = content.nbos_needs_force ?? OLD_REFUSAL.exec(evalue)?.[1];
+  const needsForce = content.nbos_needs_force;
   if (status === 'ok') await dialog(lab, 'Variables restored', printed);
   else if (!needsForce) await dialog(lab, 'Variables not restored', evalue);
   else if (await dialog(lab, 'Restore anyway?', needsForce, 'Restore'))

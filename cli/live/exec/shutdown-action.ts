@@ -36,7 +36,7 @@ export async function shutDown(given: Arguments): Promise<void> {
   await writer.update().catch(noteFailure);
   await client.shutDown(kernel, deletes);
   await writer.giveUp().catch(noteFailure);
-  const kept = keptDays ? `are kept for ${counted(keptDays, 'day')}` : 'are not kept';
+  const kept = keptDays ? `are kept for ${counted(keptDays, 'day')}, for %undo` : 'are not kept';
   const text = `${name}: shut down; its variables ${deletes ? 'are deleted' : kept}`;
   printResult(given, text, { kernel });
 }

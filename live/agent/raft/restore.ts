@@ -1,6 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { filesOf } from '../../log/delta.ts';
-import type { Blob } from '../../log/entries.ts';
+import type { Blob, KernelMeta, ShutdownState } from '../../log/entries.ts';
 import { KernelLog } from '../../log/kernel-log.ts';
 import { NO_PINS } from '../../log/pins.ts';
 import type { Claims } from '../../stores/claims.ts';
@@ -109,8 +109,9 @@ async function beginAs(
 }
 
 /**
- * Copies the states named by `%keep` from the store into a restarted kernel's log. A damaged or
- * missing stored copy is ignored, because restarting is how users recover from that.
+ * Copies the named states from the store into a restarted kernel's log. If the store has the
+ * kernel from before a fresh start, its variables become a named state too. A damaged or missing
+ * stored copy is ignored, because restarting is how users recover from that.
  */
 async function keepNamedStates(
   log: KernelLog,
@@ -120,13 +121,24 @@ async function keepNamedStates(
   try {
     const saved = await source?.latestTable(log.meta!.kernel);
     if (saved === undefined) return;
-    const { history } = KernelLog.from(saved.state);
-    history.reset();
+    const stored = KernelLog.from(saved.state);
+    const { history } = stored;
+    stored.resetHistory(unkeptShutdownState(stored.meta!, log.meta!));
     await fetch(filesOf(history.pastUnits()));
     log.history.load([], history.stored());
   } catch (error) {
     if (!(error instanceof NbosError && error.code.endsWith('-corrupt'))) throw error;
   }
+}
+
+/** The kernel's latest shutdown state, if the stored copy is from before its fresh start. */
+function unkeptShutdownState(
+  stored: KernelMeta,
+  { shutdownState }: KernelMeta,
+): ShutdownState | undefined {
+  const isShutDown = Boolean(stored.removedAt) && !stored.wasAbandoned;
+  const isOlder = stored.shutdownState?.number !== shutdownState?.number;
+  return isShutDown || isOlder ? shutdownState : undefined;
 }
 
 function logOf(table: SavedTable | undefined, { meta, waiting }: Beginning): KernelLog {

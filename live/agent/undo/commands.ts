@@ -57,7 +57,8 @@ export async function runCommand(
 ): Promise<CommandResult> {
   try {
     if (words.some((word) => /^(\?\??|-h|--help)$/.test(word))) return answer(USAGE);
-    if (parts.whyOff !== '') throw refusal(parts.whyOff);
+    const hasShutdownState = name !== 'keep' && parts.table.log.history.ofShutdowns.length > 0;
+    if (parts.whyOff !== '' && !hasShutdownState) throw refusal(parts.whyOff);
     if (name === 'states') return states(parts.table.log, words);
     return await (name === 'keep' ? keep(parts, words) : undo(parts, words));
   } catch (error) {
@@ -93,7 +94,8 @@ async function keep(parts: CommandDependencies, words: readonly string[]): Promi
   await parts.saving.flush();
   const { log, historyLimits: limits } = parts.table;
   const { named } = log.history;
-  const others = named.filter(({ label }) => label.name !== name);
+  const isTaken = named.some(({ label }) => label.name === name);
+  const others = named.filter(({ label }) => label.name !== name && label.until === undefined);
   const room = new Room(limits, [log.units]);
   if (
     others.length >= limits.states ||
@@ -104,7 +106,7 @@ async function keep(parts: CommandDependencies, words: readonly string[]): Promi
       `Drop one first, as with "%states drop ${others[0]!.label.name}".`,
     );
   const gaps = gapsOf(log);
-  const instead = others.length < named.length ? ', in place of the state that had this name' : '';
+  const instead = isTaken ? ', in place of the state that had this name' : '';
   const lacks = gaps.length === 0 ? '' : `\nIt is not saved whole: ${listText(gaps, '; ')}.`;
   const text = `Kept${instead}. "%undo ${name}" returns to this state.${lacks}`;
   return { text, change: { is: 'keep', name } };
@@ -141,15 +143,20 @@ async function undo(parts: CommandDependencies, all: readonly string[]): Promise
   const delta = { ...planned.delta, units };
   const plan = { ...planned, delta, losses: [...unsaved, ...planned.losses] };
   const named = log.history.named.map((state) => log.history.tableOf(state));
-  const isFinal = !new Room(table.historyLimits, [target.units, ...named]).admits(log.units);
+  const room = new Room(table.historyLimits, [target.units, ...named]);
+  const isFinal = parts.whyOff !== '' || !room.admits(log.units);
   const [losses, gaps] = [[...unsaved, ...plan.obstacles.losses], plan.obstacles.gaps];
   const reasons = [
     losses.length > 0 && `This would be lost: ${listText(losses, '; ')}.`,
     gaps.length > 0 && `The state ${target.when} was not saved whole: ${listText(gaps, '; ')}.`,
     successor.is === 'unloadable' &&
       `A new process cannot load the state ${target.when}: ${listText(successor.problems, '; ')}.`,
+    // The command itself is cell 1 in a kernel that has nothing to return to.
     isFinal &&
-      `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`,
+      log.count > 1 &&
+      (parts.whyOff !== ''
+        ? `You could not return. ${parts.whyOff}`
+        : `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`),
   ].filter((reason) => reason !== false);
   if (reasons.length > 0 && !isForced) {
     const needsForce = ['Nothing was undone.', ...reasons].join('\n');

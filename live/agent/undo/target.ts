@@ -30,8 +30,9 @@ function after(count: number): string {
 }
 
 function pastTarget({ history }: KernelLog, state: PastState): Target {
-  const { name, count, last } = state.label;
-  const when = name === undefined ? after(count) : `at "%keep ${name}"`;
+  const { name, count, last, until } = state.label;
+  const named = until === undefined ? `at "%keep ${name}"` : `before the shutdown (${name})`;
+  const when = name === undefined ? after(count) : named;
   const { condition } = state;
   return { when, count, isBeforeRestart: last < 0, units: history.tableOf(state), condition };
 }

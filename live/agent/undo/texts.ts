@@ -1,3 +1,4 @@
+import { dayOf } from '../../../core/text.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
 import { CHANGED_NAMES } from '../../log/history.ts';
 import type { Condition, Origin } from '../../log/history-format.ts';
@@ -10,7 +11,7 @@ import { gapsOf, listText, sizeText, type Target, writtenFiles } from './target.
 
 export const USAGE = `%undo               restore the variables as they were before the last cell
 %undo 12            as they were after cell [12]
-%undo NAME          as they were at "%keep NAME"
+%undo NAME          as they were at "%keep NAME", or at a shutdown
 %undo ... --force   also if something would be lost
 %keep NAME          keep the current state until it is dropped
 %states             list the states that are kept
@@ -20,7 +21,7 @@ export const USAGE = `%undo               restore the variables as they were bef
 /** The output of `%states`: a table of the states to which the kernel can return. */
 export function statesText({ history, condition }: KernelLog): string {
   const { states, head, limits, bytes } = history;
-  if (limits.states === 0) return 'No earlier state is kept yet.';
+  if (limits.states === 0 && states.length === 0) return 'No earlier state is kept yet.';
   const notes: string[] = [];
   const row = (state: string, { code, changed }: Origin, condition: Condition): string[] => {
     const gaps = gapsOf(condition);
@@ -40,6 +41,9 @@ export function statesText({ history, condition }: KernelLog): string {
   return [
     textTable(['state', 'size', 'after the cell', 'which changed'], rows, { right: [1], width: 0 }),
     ...(notes.length > 0 ? [`* Not saved whole: ${listText([...new Set(notes)], '; ')}.`] : []),
+    ...history.ofShutdowns.map(
+      ({ label }) => `${label.name} is kept until ${dayOf(label.until!)}.`,
+    ),
     `Earlier states take ${sizeText(bytes)} on disk beyond the current one. ` +
       `The limits are ${limits.states} states and ${sizeText(limits.bytes)}.`,
   ].join('\n');

@@ -23,16 +23,21 @@ import { Life } from '../kernels/life.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';
 import { targetReplicas } from '../kernels/lifecycle/resizing.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
+import { DAY_MINUTES, MINUTE_MS } from '../kernels/lifecycle/sleep-cause.ts';
 import type { Locate } from '../kernels/notebook.ts';
 import type { KernelNotice } from '../kernels/pending-notices.ts';
 import { needOfGpus } from '../kernels/request.ts';
 import {
   formerKernels,
+  isClosing,
   isUnused,
   kernelToJoin,
   kernelToReopen,
+  needsFreshStart,
+  nextShutdownState,
   noteReopened,
   retainedBeyond,
+  shutdownStateOf,
 } from '../kernels/retained.ts';
 import type {
   Attachment,
@@ -137,11 +142,29 @@ export class Kernels implements KernelService {
     if (request.isGuest && notebook === undefined)
       throw new NbosError('file-not-found', `the server has no notebook ${request.path} of yours`);
     const find = request.isGuest ? kernelToJoin : kernelToReopen;
-    const known = notebook && !request.kernel ? find(table, meta, notebook) : undefined;
+    const findKnown = () => (notebook && !request.kernel ? find(table, meta, notebook) : undefined);
+    await this.#closed(findKnown());
+    const known = findKnown();
     if (request.isGuest && known?.isRetained === false) return this.#join(known, meta);
     if (known !== undefined) return this.#reopen(known, meta, request.user, guess);
     const told = { kind: guess ? 'guessed-folder' : 'folder', text: guess || notice } as const;
     return this.#model(await this.#start(meta, told, request));
+  }
+
+  /**
+   * Waits until a kernel that was just shut down has saved its variables. A fresh start before that
+   * would end its process, and lose the cells that are not saved yet.
+   */
+  async #closed(kernel: LiveKernel | undefined): Promise<void> {
+    const { lifecycle, limits, hosts } = this.#options;
+    const isDone = (): boolean => !kernel || !isClosing(kernel, (host) => hosts.isHeard(host));
+    if (isDone() || (await lifecycle.until(kernel!, isDone, limits.startMs)) || kernel!.isOver)
+      return;
+    throw new NbosError(
+      'request-refused',
+      `the last kernel of ${kernel!.meta.path} is still saving its variables`,
+      'Start the kernel again in a minute.',
+    );
   }
 
   #refuseIfDraining(): void {
@@ -278,14 +301,32 @@ export class Kernels implements KernelService {
     kernel.own.activity.claimedUntil = performance.now() + CLAIM_MS;
     kernel.activity.used(Date.now());
     const { path, name, sessionType, jupyterSession, file = '', detachedAt = 0 } = wanted;
-    noteReopened(kernel, file, path);
+    if (needsFreshStart(kernel)) this.#startFresh(kernel, wanted);
+    else noteReopened(kernel, file, path);
     if (guess !== '') kernel.notices.add({ kind: 'guessed-folder', text: guess });
     const fields = { path, name, sessionType, jupyterSession, file, removedAt: 0, detachedAt };
     await this.#note(kernel, { kind: 'annotated', fields });
     await this.#follow(kernel, wanted, user);
+    const { lifecycle, limits } = this.#options;
+    await lifecycle.until(kernel, () => !kernel.restarting, limits.hostsMs);
     if (kernel.meta.cwd !== wanted.cwd)
       kernel.notices.add({ kind: 'moved', from: kernel.meta.cwd });
     return this.#model(kernel);
+  }
+
+  /** Restarts a kernel that was shut down, and keeps its variables as a named state. */
+  #startFresh(kernel: LiveKernel, { cwd }: KernelMeta): void {
+    const { lifecycle, limits } = this.#options;
+    const shutdownState = nextShutdownState(
+      kernel,
+      limits.keepDeletedDays * DAY_MINUTES * MINUTE_MS,
+    );
+    const fields = { cwd, ...(shutdownState && { shutdownState }) };
+    lifecycle.step(kernel, { kind: 'annotated', fields });
+    lifecycle.step(kernel, { kind: 'restart-asked' });
+    const state = shutdownStateOf(kernel);
+    kernel.notices.take();
+    if (state) kernel.notices.add({ kind: 'fresh-start', state, loss: kernel.meta.loss });
   }
 
   /**

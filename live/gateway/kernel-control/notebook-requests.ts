@@ -12,7 +12,7 @@ import { inBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { withoutSender } from '../../jupyter/notes.ts';
-import { usualNeed } from '../../log/entries.ts';
+import { shutdownStateName, usualNeed } from '../../log/entries.ts';
 import { caveatsOf, lagOf, withoutCaveats } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
@@ -26,6 +26,7 @@ import { currentNeed } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { whyAwake } from '../kernels/lifecycle/status.ts';
 import { GPU_TYPE, needOfGpus } from '../kernels/request.ts';
+import { shutdownStateOf } from '../kernels/retained.ts';
 import type { ClientLink } from '../kernels/service.ts';
 import type { Uses } from '../shared.ts';
 import type { User } from '../users/people.ts';
@@ -185,6 +186,7 @@ export class NotebookRequests {
     const { gpuHours, memoryMb } = quotas.usageOf(kernel.meta.userId);
     const { used, most } = gpuHours;
     const mb = kernel.front()?.position?.memoryMb;
+    const shutdownState = shutdownStateOf(kernel);
     return {
       state,
       reason: withoutSender(reason),
@@ -200,6 +202,7 @@ export class NotebookRequests {
       noHibernation: whyAwake(kernel),
       page,
       keepsRunning: kernel.meta.keepsRunning === true,
+      ...(shutdownState && { shutdownState: shutdownStateName(shutdownState) }),
       ...(kernel.meta.loss && { loss: kernel.meta.loss }),
       finished: Math.min(kernel.line.nextCell, ...kernel.cells.keys()),
       ...pendingInput(kernel),

@@ -127,6 +127,8 @@ export type LogPlace =
 
 /** A restart lasts from the user's request until a process without variables is ready. */
 export interface Restart {
+  /** True for the fresh start after a shutdown, which keeps the variables as a named state. */
+  readonly keepsVariables: boolean;
   /** epoch of the restart's RESET entry in the Raft log */
   readonly epoch: number;
   isApplied: boolean;

@@ -1,4 +1,6 @@
+import { dayOf } from '../../../core/text.ts';
 import { LAST_WORDS } from '../../exit-diagnosis.ts';
+import { type ShutdownState, shutdownStateName } from '../../log/entries.ts';
 
 /** Something that happened to a kernel between cells, and that its user must learn. */
 export type KernelNotice =
@@ -7,8 +9,10 @@ export type KernelNotice =
   /** A kernel of another language than Python gets a new process for each cell. */
   | { kind: 'forgets' }
   | { kind: 'forked'; notebook: string; when: string }
-  /** `loss` names the cells that the last shutdown ended. `isByName`: the file may be another. */
-  | { kind: 'reopened'; loss: string | undefined; isByName: boolean; lacksUnsaved?: boolean }
+  /** The notebook was reopened after a shutdown. `loss` names the cells that the shutdown ended. */
+  | { kind: 'fresh-start'; state: ShutdownState; loss: string | undefined }
+  /** The notebook has a kernel back that was left behind. `isByName`: the file may be another. */
+  | { kind: 'reopened'; isByName: boolean; lacksUnsaved?: boolean }
   /** The notebook was reopened in another directory. */
   | { kind: 'moved'; from: string }
   /** A returning host has made a kernel of its outdated log. */
@@ -139,8 +143,8 @@ const CELLS_NAMED = 8;
 
 /** Whether something is lost or wrong. Only such notices go to stderr, which clients show in red. */
 export function isWarning(notice: KernelNotice): boolean {
-  if (notice.kind === 'reopened') return Boolean(notice.loss);
-  return !['forked', 'guessed-folder', 'moved', 'stayed-awake'].includes(notice.kind);
+  if (notice.kind === 'fresh-start') return Boolean(notice.loss);
+  return !['reopened', 'forked', 'guessed-folder', 'moved', 'stayed-awake'].includes(notice.kind);
 }
 
 /** Whether a job's log gets the notice. The other kinds are about variables, which no job has. */
@@ -158,13 +162,18 @@ function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {
       return 'state of this language is not carried between cells, and this policy ends the process after each.';
     case 'forked':
       return `this kernel is a fork of ${notice.notebook}, with the variables as they were ${notice.when}.`;
+    case 'fresh-start': {
+      const { state, loss } = notice;
+      const kept = `this kernel has started empty. To get back the variables from before its shutdown, run "%undo ${shutdownStateName(state)}" by ${dayOf(state.until)}.`;
+      return loss
+        ? `${kept} ${loss} Cells that begin with "# nbos: detach" continue after a shutdown.`
+        : kept;
+    }
     case 'reopened': {
       const back = notice.isByName
         ? 'this notebook has the kernel back that it, or an earlier notebook of its name, had before'
         : 'this notebook has the kernel back that it had before';
-      return notice.loss
-        ? `${back}. ${notice.loss} Cells that begin with "# nbos: detach" continue after a shutdown.`
-        : `${back}, with its ${notice.lacksUnsaved ? 'saved ' : ''}variables. Restart the kernel to begin without them.`;
+      return `${back}, with its ${notice.lacksUnsaved ? 'saved ' : ''}variables. Restart the kernel to begin without them.`;
     }
     case 'moved':
       return `this notebook has moved from ${notice.from}. Its kernel keeps its working directory until you restart it.`;

@@ -1,12 +1,13 @@
 import type { Notebook } from '../../files/notebook-identity.ts';
-import type { KernelMeta } from '../../log/entries.ts';
+import type { KernelMeta, ShutdownState } from '../../log/entries.ts';
 import type { LiveKernel } from './kernel.ts';
+import { cannotSleep } from './lifecycle/status.ts';
 import { isSameNotebook } from './notebook.ts';
 import type { KernelTable } from './table.ts';
 
 /**
  * The kernel that a notebook had last and that nobody uses now. A Jupyter server that ends shuts
- * its kernels down, and a killed one leaves them behind. People expect their variables after both.
+ * its kernels down, and a killed one leaves them behind.
  */
 export function kernelToReopen(
   table: KernelTable,
@@ -77,7 +78,36 @@ export function isUnused({ life, line, audience, activity }: LiveKernel): boolea
   return hasStarted && audience.links.size === 0 && activity.claimedUntil <= performance.now();
 }
 
-/** Leaves the notice for the first cell after a notebook has claimed an existing kernel. */
+/** Whether the kernel's notebook starts empty when it is reopened. */
+export function needsFreshStart({ isRetained, meta }: LiveKernel): boolean {
+  return isRetained && meta.wasAbandoned !== true;
+}
+
+/** Whether a host is still saving the variables of a kernel that was shut down. */
+export function isClosing(kernel: LiveKernel, isHeard: (host: string) => boolean): boolean {
+  if (!needsFreshStart(kernel) || cannotSleep(kernel)) return false;
+  return kernel
+    .reachable(isHeard)
+    .some(({ ready, rest }) => rest.endingSince !== undefined || (ready && !rest.isCold));
+}
+
+/** The state that is to keep the variables of a shut-down kernel, or the last one if it has none. */
+export function nextShutdownState(
+  { meta, line, life }: LiveKernel,
+  keptMs: number,
+): ShutdownState | undefined {
+  // A minority of the replicas may not know of the cells that have run.
+  if (line.count === 0 && life.minority === undefined) return meta.shutdownState;
+  return { number: (meta.shutdownState?.number ?? 0) + 1, until: meta.removedAt! + keptMs };
+}
+
+/** The state with the variables from before the last shutdown, unless it is known to be gone. */
+export function shutdownStateOf({ meta, report }: LiveKernel): ShutdownState | undefined {
+  const state = meta.shutdownState;
+  return report.hasNamedStates && state && state.until > Date.now() ? state : undefined;
+}
+
+/** Leaves the notice for the first cell after a notebook has claimed a kernel that goes on. */
 export function noteReopened(kernel: LiveKernel, file: string, path: string): void {
   const { notices, meta, restarting, line } = kernel;
   if (notices.has('forked') && !restarting) return;
@@ -85,8 +115,8 @@ export function noteReopened(kernel: LiveKernel, file: string, path: string): vo
   // may report a loss.
   const isUntouched = file === meta.file && path === meta.path;
   if (kernel.isRetained || (meta.jupyterSession === '' && isUntouched)) notices.take();
-  if (!restarting && (line.count > 0 || meta.loss))
-    notices.add({ kind: 'reopened', loss: meta.loss, isByName: file === '' || file !== meta.file });
+  if (!restarting && line.count > 0)
+    notices.add({ kind: 'reopened', isByName: file === '' || file !== meta.file });
 }
 
 /**

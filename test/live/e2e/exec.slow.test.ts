@@ -223,6 +223,9 @@ testWithPart(test, missingKernel, 'on a laptop, after nbos login, also with a fo
   }
   assert.match(await works(['shutdown', 'server:ann/try.ipynb'], { cwd }), 'kept for 7 days');
   assert.match(await works(['closed'], { cwd }), 'ann/try.ipynb');
+  const reopened = await nbos(['exec', 'server:ann/try.ipynb', 'model'], { cwd });
+  assert.match(reopened.stderr, /started empty.*%undo shutdown-1.*NameError/s);
+  await works(['exec', 'server:ann/try.ipynb', '%undo shutdown-1'], { cwd });
   assert.is(await works(['exec', 'server:ann/try.ipynb', 'model'], { cwd }), '[]\n');
   await works(['shutdown', 'server:ann/try.ipynb', '--delete'], { cwd });
   assert.not.match(await works(['closed'], { cwd }), 'ann/try.ipynb');

@@ -167,9 +167,12 @@ onSite('whatever ends a process saves first', ['--hosts', '2', ...NO_PAUSES], as
   await system.untilAvailable('it has moved', async () => !(await host()).includes(before));
   assert.is(await first(), 'drained');
 
+  let shutdowns = 0;
   const close = async (): Promise<Notebook> => {
     await system.json(`/api/kernels/${id}`, { method: 'DELETE' });
-    return open();
+    const reopened = await open();
+    assert.match(await reopened.run(`%undo shutdown-${++shutdowns}`), 'Restored: rows');
+    return reopened;
   };
   const stopSite = async (): Promise<Notebook> => {
     await system.again([]);

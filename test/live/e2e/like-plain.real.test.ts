@@ -52,6 +52,7 @@ class Pair {
   readonly #system: System;
   #name: string;
   #id = '';
+  #shutdowns = 0;
   readonly #clients: [ours: NotebookClient, plain: NotebookClient];
 
   private constructor(system: System, name: string, plain: NotebookClient) {
@@ -91,6 +92,7 @@ class Pair {
     this.#clients[0].close();
     await this.#system.json(`/api/kernels/${this.#id}`, { method: 'DELETE' });
     await this.#open();
+    await this.#ours(`%undo shutdown-${++this.#shutdowns}`);
   }
 
   async restartSite(): Promise<void> {

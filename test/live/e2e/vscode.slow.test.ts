@@ -88,22 +88,27 @@ check('a training outlives its window, and the next window can interrupt it', as
   assert.match(readFileSync(path, 'utf8'), 'epoch 1');
 });
 
-check('with a quota of one kernel, variables come back until a Restart', async () => {
-  assert.is((await system.nbos(['quota', 'admin', '--kernels', '1'])).status, 0);
-  const path = saved('idle.ipynb');
-  const first = await open(path);
-  await first.run('loss = 7');
-  const slept = await system.nbos(['sleep', 'idle.ipynb']);
-  assert.is(slept.status, 0, slept.stderr);
-  await first.close();
-  const second = await open(path);
-  assert.match(await second.run("print('loss', loss)"), /has the kernel back.*loss 7/s);
-  await second.restart();
-  const after = await second.run('loss');
-  assert.match(after, EMPTY);
-  assert.not.match(after, 'kernel back');
-  assert.not.ok(second.states.includes('restarting'));
-});
+check(
+  'with a quota of one kernel, %undo brings the variables of a closed window back',
+  async () => {
+    assert.is((await system.nbos(['quota', 'admin', '--kernels', '1'])).status, 0);
+    const path = saved('idle.ipynb');
+    const first = await open(path);
+    await first.run('loss = 7');
+    const slept = await system.nbos(['sleep', 'idle.ipynb']);
+    assert.is(slept.status, 0, slept.stderr);
+    await first.close();
+    const second = await open(path);
+    assert.match(await second.run('loss'), /started empty.*NameError/s);
+    await second.run('%undo shutdown-1');
+    assert.match(await second.run("print('loss', loss)"), 'loss 7');
+    await second.restart();
+    const after = await second.run('loss');
+    assert.match(after, EMPTY);
+    assert.not.match(after, 'started empty');
+    assert.not.ok(second.states.includes('restarting'));
+  },
+);
 
 check('a new window takes the training over from one that has lost its connection', async () => {
   assert.is((await system.nbos(['quota', 'admin', '--kernels', '1'])).status, 0);

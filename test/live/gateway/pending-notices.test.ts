@@ -5,7 +5,7 @@ import { noticeText, PendingNotices } from '../../../live/gateway/kernels/pendin
 function noticesOnReopening(unsaved: string): string {
   const notices = new PendingNotices();
   notices.heldBy({ member: 1 }, unsaved);
-  notices.add({ kind: 'reopened', loss: undefined, isByName: false });
+  notices.add({ kind: 'reopened', isByName: false });
   notices.cellStarts({ member: 2 }, false);
   return notices.take().map(noticeText).join('');
 }

@@ -57,6 +57,9 @@ async function use(id: string, session = 's') {
   return { client, cell, count: reply['execution_count'] as number };
 }
 
+const statesOf = (id: string) =>
+  kit.agents.groups.get(id)!.log.history.named.map(({ label }) => label.name);
+
 function start(limits: Partial<GatewayLimits> = {}, files?: KitOptions['files']): void {
   writeFileSync(join(folder, 'a.ipynb'), CODE);
   kit = startKit({ limits, files });
@@ -73,7 +76,7 @@ test('a temporary kernel does not displace a retained one from the quota', async
   assert.is(await open(), id);
 });
 
-test('a notebook whose kernel was shut down gets it back, without a process until then', async () => {
+test('a notebook whose kernel was shut down starts empty, and has no process until then', async () => {
   start();
   const id = await open();
   const { client } = await use(id);
@@ -88,8 +91,8 @@ test('a notebook whose kernel was shut down gets it back, without a process unti
 
   assert.is(await open(), id);
   const again = await use(id, 't');
-  assert.is(again.count, 2);
-  assert.match(JSON.stringify(again.client.of(again.cell, 'display_data')), /has the kernel back/);
+  assert.is(again.count, 1);
+  assert.match(JSON.stringify(again.client.of(again.cell, 'display_data')), '%undo shutdown-1');
   assert.not.match(again.client.text(again.cell), 'NotebookOS', 'good news is not on stderr');
 });
 
@@ -97,8 +100,7 @@ test('a notebook that is known only by its name is told that the variables may b
   start();
   for (const name of ['a.ipynb', 'on the laptop.ipynb']) {
     const id = await open(name);
-    await use(id);
-    await kit.controlPlane.kernels.remove(id);
+    (await use(id)).client.attachment!.detach();
     const { client, cell } = await use(await open(name), 't');
     const told = JSON.stringify(client.of(cell, 'display_data'));
     assert.is(told.includes('an earlier notebook'), name !== 'a.ipynb', told);
@@ -194,8 +196,31 @@ test('the next gateway keeps what was shut down, and gives it back', async () =>
   assert.equal(kit.controlPlane.kernels.list(OWNER), []);
   assert.is(await open(), id);
   assert.is(await open('b.ipynb'), inStore);
-  assert.is((await use(id)).count, 2);
-  assert.is((await use(inStore)).count, 2);
+  for (const each of [id, inStore]) {
+    assert.is((await use(each)).count, 1);
+    assert.equal(statesOf(each), ['shutdown-1']);
+  }
+});
+
+test('the variables of a shutdown expire after keepDeletedDays, and only 20 states are kept', async () => {
+  start();
+  const id = await open();
+  await use(id);
+  for (let count = 1; count <= 21; count++) {
+    await kit.controlPlane.kernels.remove(id);
+    assert.is(await open(), id);
+    await use(id, `s${count}`);
+  }
+  assert.equal(
+    statesOf(id),
+    Array.from({ length: 20 }, (_, at) => `shutdown-${at + 2}`),
+  );
+  for (const state of kit.agents.groups.get(id)!.log.history.named) {
+    assert.is(Math.round((state.label.until! - Date.now()) / 86_400_000), 7);
+    state.label = { ...state.label, until: Date.now() };
+  }
+  await use(id, 'late');
+  assert.equal(statesOf(id), []);
 });
 
 test('a gateway learns late that a kernel was shut down under the one before', async () => {
@@ -280,7 +305,8 @@ test('a lost quorum ends with the outage, and a shutdown during it keeps the var
   await kit.controlPlane.kernels.remove(id);
   assert.not(kit.agents.requests.some((each) => each.t === 'stop-replica' && each.closed));
   assert.is(await open(), id);
-  assert.is((await use(id, 't')).count, 2);
+  assert.is((await use(id, 't')).count, 1);
+  assert.equal(statesOf(id), ['shutdown-1']);
   kit.controlPlane.notice(hostsOf(id)[0]!, { t: 'lost-quorum', kernel: id, member: 1 }, []);
   await until(() => !kernel.lostQuorum, 'a leader is heard again');
 });
@@ -315,7 +341,7 @@ test("a laptop's folder with the path of one on the server is told apart, each t
     return JSON.stringify(client.of(cell, 'display_data'));
   };
   assert.match(await toldOf('1-1'), 'only a copy');
-  assert.match(await toldOf('1-1'), /kernel back.*only a copy/);
+  assert.match(await toldOf('1-1'), /started empty.*only a copy/);
   assert.not.match(await toldOf(fileIdOf(statSync(join(folder, 'a.ipynb')))), 'only a copy');
 });
 

@@ -266,7 +266,7 @@ check('settings, layout and terminals belong to one user, and so does trust', as
   await bob.getByText('This link signs you in as ann').waitFor();
 });
 
-check('a duplicate and a reopened notebook have their variables', async () => {
+check('a duplicate has its variables, and a reopened notebook offers them', async () => {
   const code = 'runs = globals().get("runs", 0) + 1; print("run", runs, "of", __session__)';
   put('bob/one.ipynb', notebookOf([code]));
   const bob = await site.signIn('bob', 'lab/workspaces/fork/tree/bob/one.ipynb');
@@ -287,6 +287,12 @@ check('a duplicate and a reopened notebook have their variables', async () => {
   await choose(bob, 'Kernel', 'Shut Down Kernel');
   await site.system.until('the kernel is shut down', async () => (await copies()).length === 0);
   await bob.goto(`${site.url}/lab/workspaces/again/tree/bob/one-Copy1.ipynb`);
+  await runIn('one-Copy1.ipynb', 1);
+  await bob.getByText('%undo shutdown-1').waitFor();
+  await bob.locator('.nbos-Indicator').click();
+  await choose(bob, 'Restore variables from before the shutdown');
+  await bob.locator('.jp-Dialog').getByText('Variables restored').waitFor();
+  await bob.locator('.jp-Dialog .jp-mod-accept').click();
   await runIn('one-Copy1.ipynb', 3);
   await bob.close();
 });

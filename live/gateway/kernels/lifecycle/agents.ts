@@ -59,6 +59,7 @@ function stateDied({ kernel, effects }: Context, exit: string): void {
   if (kernel.running === undefined && kernel.line.count > 0)
     kernel.notices.replace({ kind: 'process-died', exit });
   kernel.life.restart = {
+    keepsVariables: false,
     epoch: kernel.line.epoch,
     isApplied: true,
     until: Number.POSITIVE_INFINITY,

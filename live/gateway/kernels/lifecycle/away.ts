@@ -54,7 +54,8 @@ export function isStoreCurrent(kernel: LiveKernel, { position }: Member): boolea
 
 /** Whether the kernel has variables or named states, and its user has not asked for a restart. */
 export function hasWantedState({ meta, life, report, line }: LiveKernel): boolean {
-  if (meta.sessionType === JOB_SESSION || life.restart?.isApplied === false) return false;
+  const isDiscarded = life.restart?.isApplied === false && !life.restart.keepsVariables;
+  if (meta.sessionType === JOB_SESSION || isDiscarded) return false;
   return (line.executed > 0 && line.count > 0) || report.hasNamedStates === true;
 }
 

@@ -7,6 +7,9 @@ import { isListed } from './status.ts';
  */
 export function restart(context: Context): void {
   const { kernel, effects } = context;
+  // A kernel that is shut down restarts only to give its reopened notebook a fresh start.
+  const keeps = kernel.isRetained ? kernel.meta.shutdownState : undefined;
+  if (keeps) kernel.life.report = { ...kernel.report, hasNamedStates: true };
   effects.push({ kind: 'tell-state', state: 'restarting' });
   // A kernel without a Raft log restarts without a RESET entry. If a kernel with a process per cell
   // is being restored, propose the entry anyway: the new log will commit it.
@@ -22,9 +25,15 @@ export function restart(context: Context): void {
   // The RESET may go to a new log, which would get the waiting cells only after it.
   if (kernel.life.awaited !== undefined) effects.push({ kind: 'withdraw-cells' });
   const epoch = kernel.line.newEpoch();
-  kernel.life.restart = { epoch, isApplied: false, until: Number.POSITIVE_INFINITY };
+  kernel.life.restart = {
+    keepsVariables: keeps !== undefined,
+    epoch,
+    isApplied: false,
+    until: Number.POSITIVE_INFINITY,
+  };
   const outcome = { kind: 'reset-committed', epoch } as const;
-  effects.push({ kind: 'propose', entry: { v: 1, type: 'reset', epoch }, outcome });
+  const entry = { v: 1, type: 'reset', epoch, ...(keeps && { keeps }) } as const;
+  effects.push({ kind: 'propose', entry, outcome });
 }
 
 /** Restarts a kernel that has no log: its next log begins without variables. */

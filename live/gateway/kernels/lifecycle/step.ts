@@ -188,7 +188,7 @@ function tick(context: Context): void {
   if (isRetained && (kernel.running !== undefined || kernel.waiting().length > 0))
     effects.push({ kind: 'dismiss' });
   if (isInterruptedFork(context)) effects.push({ kind: 'delete' });
-  else if (isAbandoned(context)) shutDown(context, { kind: 'shut-down', isFinal: false });
+  else if (isAbandoned(context)) shutDown(context, { kind: 'shut-down', isFinal: false }, true);
   else reconcile(context);
 }
 
@@ -236,9 +236,13 @@ function needed(context: Context): void {
 
 /**
  * Retains the kernel instead of deleting it, where possible. A Jupyter server shuts its kernels
- * down when it exits, and users expect their variables back afterwards.
+ * down when it exits, and users may want their variables back afterwards.
  */
-function shutDown(context: Context, { isFinal, loss }: Of<'shut-down'>): void {
+function shutDown(
+  context: Context,
+  { isFinal, loss }: Of<'shut-down'>,
+  wasAbandoned = false,
+): void {
   const { kernel, view, effects } = context;
   if (isFinal || view.limits.keepDeletedDays === 0 || !isWorthRetaining(kernel)) {
     effects.push({ kind: 'delete' });
@@ -248,6 +252,7 @@ function shutDown(context: Context, { isFinal, loss }: Of<'shut-down'>): void {
   effects.push({ kind: 'dismiss' });
   annotated(context, {
     removedAt: context.dateMs,
+    wasAbandoned,
     detachedAt: 0,
     jupyterSession: '',
     ...(loss && { loss }),

@@ -1,5 +1,6 @@
 import * as assert from 'uvu/assert';
 import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
+import type { ShutdownState } from '../../../../live/log/entries.ts';
 import { Client } from '../control-plane-kit.ts';
 
 interface SentCell {
@@ -28,6 +29,8 @@ export class Notebook {
   #keptFrom = 0;
   /** Variables that a restart has removed, as its answer said. */
   readonly removed = new Set<string>();
+  /** The variables that the named state of each shutdown must have. */
+  readonly shutdowns: { state: ShutdownState; variables: string[] }[] = [];
 
   constructor(path: string, kernel: string, controlPlane: ControlPlane) {
     this.path = path;
@@ -96,6 +99,14 @@ export class Notebook {
       .slice(this.#keptFrom)
       .filter(({ id, code }) => code.startsWith('set') && this.replies(id)[0]?.['status'] === 'ok')
       .map(({ code }) => code.slice('set '.length));
+  }
+
+  /** The notebook was reopened after a shutdown, and was told that `state` has its variables. */
+  startEmpty(state: ShutdownState | undefined): void {
+    const variables = this.acknowledged();
+    if (variables.length > 0) this.shutdowns.push({ state: state!, variables });
+    for (const name of variables) this.removed.add(name);
+    this.excuse();
   }
 
   /** The variables of all cells so far may be gone. */

@@ -9,6 +9,8 @@ import type { ControlPlane } from '../../../../live/gateway/control-plane.ts';
 import { HostPool } from '../../../../live/gateway/hosts/host-pool.ts';
 import { needsHost } from '../../../../live/gateway/hosts/shortage.ts';
 import type { LiveKernel } from '../../../../live/gateway/kernels/kernel.ts';
+import { needsFreshStart } from '../../../../live/gateway/kernels/retained.ts';
+import { shutdownStateName } from '../../../../live/log/entries.ts';
 import { SuspensionsServe } from '../../../support/suspensions-serve.ts';
 import {
   controlPlaneOver,
@@ -434,6 +436,7 @@ export class Swarm {
     const request = { spec: 'python3', user: USER, path, name: '', type: 'notebook', id: path };
     const former = this.#newest(path);
     const isDue = former?.state === 'retained' && !this.#kernelOf(former).lostQuorum;
+    const startsEmpty = former?.state === 'retained' && needsFreshStart(this.#kernelOf(former));
     const model = await controlPlane.kernels
       .create({ ...request, env: { KERNEL_ID: wished } })
       .catch((error) => assert.match(error.code, /^(quota|kernel-failed)$/, error.stack));
@@ -444,6 +447,7 @@ export class Swarm {
       assert.is(known.state, 'retained');
       this.#notebooks.push(...this.#notebooks.splice(this.#notebooks.indexOf(known), 1));
       known.state = 'open';
+      if (startsEmpty) known.startEmpty(this.#kernelOf(known).meta.shutdownState);
       known.attach(controlPlane);
       known.sendAgain();
       return;
@@ -872,8 +876,9 @@ export class Swarm {
     while (notebook.unanswered().length + kernel.cells.size > 0) {
       open = notebook.unanswered().length + kernel.cells.size;
       await this.#until(() => {
-        // The endless cells of others may hold all GPUs.
-        const isCrowded = this.#isFairShare || this.agents.hosts.length === 1;
+        // The endless cells of others may hold all GPUs, or the user's whole quota.
+        const hasQuota = this.#controlPlane.limits.gpusPerUser > 0;
+        const isCrowded = hasQuota || this.#isFairShare || this.agents.hosts.length === 1;
         for (const each of isCrowded ? this.#controlPlane.table : [kernel])
           if (each.running !== undefined && !each.isRetained && each.meta.userId === USER.id)
             void this.#controlPlane.kernels.interrupt(each.id);
@@ -901,7 +906,15 @@ export class Swarm {
     }
     assert.is(reply['status'], 'ok', JSON.stringify(reply));
     if (this.#mayLoseVariables) return;
-    const { units } = this.agents.groups.get(kernel)!.log;
+    const { units, history } = this.agents.groups.get(kernel)!.log;
+    for (const { state, variables } of notebook.shutdowns) {
+      // A store that forgets takes the named states of an archived kernel with it.
+      if (state.until <= Date.now() || this.#happened.has('store forgets')) continue;
+      const kept = history.named.find(({ label }) => label.name === shutdownStateName(state));
+      const table = kept ? history.tableOf(kept) : new Map();
+      const lost = variables.filter((name) => !table.has(name));
+      assert.equal(lost, [], `kernel ${kernel} has lost variables of shutdown ${state.number}`);
+    }
     const lost = notebook.acknowledged().filter((name) => !units.has(name));
     assert.equal(lost, [], `kernel ${kernel} has lost variables`);
     const back = [...notebook.removed, ...notebook.undone()].filter((name) => units.has(name));
