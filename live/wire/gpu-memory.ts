@@ -26,7 +26,7 @@ export interface Outsider {
 
 /**
  * Whether a host parks processes. It does once its own trial of parking has passed.
- * `waiting`: no GPU has had room for the trial yet.
+ * `waiting`: no GPU has been free for the trial yet.
  */
 export type ParkingStatus =
   | { readonly state: 'waiting' | 'trying' }
@@ -68,3 +68,18 @@ export function gbText(mb: number, mbPerGb = 1024): string {
  */
 export const OUT_OF_MEMORY =
   /out.?of.?memory|OOM when allocating|failed to allocate memory|ALLOC_FAILED|cudaErrorMemoryAllocation/i;
+
+/** Errors that more GPU memory would not prevent. An out-of-memory error is judged by the host. */
+const NOT_FOR_MEMORY =
+  /^(KeyboardInterrupt|(Name|UnboundLocal|Syntax|Indentation|Import|ModuleNotFound|Attribute|Type|Key|Index|FileNotFound|ZeroDivision|OutOfMemory)Error)$/;
+/** PyTorch raises RuntimeError or ValueError for everyday mistakes, so only the text tells them. */
+const TENSOR_MISTAKE =
+  /shape|size|dimension|dtype|scalar type|input type|same device|requires? grad|backward through|inplace|state_dict/i;
+const NAMES_MEMORY = /memory|alloc|\bOOM\b|\bV?RAM\b|KV cache|cublas|cudnn|nccl/i;
+
+/** Whether a full GPU can have caused this error, as when a library checks the free memory. */
+export function mayBeForMemory(name: string, text: string): boolean {
+  if (NOT_FOR_MEMORY.test(name)) return false;
+  const isMistake = /^(Runtime|Value)Error$/.test(name) && TENSOR_MISTAKE.test(text);
+  return !isMistake || NAMES_MEMORY.test(text);
+}

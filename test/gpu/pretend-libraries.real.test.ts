@@ -46,6 +46,7 @@ testWithPart(test, MISSING, "the stand-in loads in front of NVIDIA's own library
     isProven: () => true,
     make: async () => false,
     neighbours: async () => ({ idleMb: 0, busyMb: 0 }),
+    neighboursHeldMb: async () => 0,
   };
   const channel = (await RoomChannel.open({ home, shown: '' }, room, pino({ level: 'silent' })))!;
   const { stdout } = await promisify(execFile)(

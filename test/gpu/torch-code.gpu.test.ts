@@ -24,11 +24,15 @@ if (IS_PRETEND) {
   test.after(() => lab.stop());
 }
 
-/** What `%debug` prints for `len(layers)` in the last function but one of the traceback. */
+/** What `%debug` prints for `len(layers), layers[0]` in the last function but one of the traceback. */
 async function debug({ client }: Notebook): Promise<string> {
   const { msgId, outputs, done } = client.execute('%debug', { allowStdin: true, limitMs: CELL_MS });
   const answered = new Set<unknown>();
-  for (const value of ['up', 'p len(layers)', 'quit']) {
+  for (const value of [
+    'up',
+    'p len(layers), layers[0] if hasattr(layers[0], "freed_shape") else "kept"',
+    'quit',
+  ]) {
     const prompt = await client.next(
       (each) =>
         each.channel === 'stdin' && each.parent_header.msg_id === msgId && !answered.has(each),
@@ -94,12 +98,97 @@ onPretend(test, 'a smaller batch gets the memory of the one that was too large',
   const ann = await lab.notebook();
   assert.match(await ann.failure(`${TORCH}\nweights = mb(10); step(9000)`), 'OutOfMemoryError');
   await ann.printed('print(weights.shape)');
-  assert.match(await debug(ann), /^38$/m);
+  assert.match(await debug(ann), /^\(38, 'kept'\)$/m);
   await ann.printed('step(6000)');
-  assert.match(await debug(ann), /are gone, because a later cell needed .* layers in step\(\)/);
+  assert.match(
+    await debug(ann),
+    /are gone, because a later cell needed.*\(38, <GPU tensor of shape/s,
+  );
   await ann.failure('step(9000)');
   await ann.printed('alias: object = weights');
   assert.match(await debug(ann), /are gone, because a later cell needed/);
+});
+
+onPretend(
+  test,
+  'a traceback loses nothing while memory suffices, and then only tensors',
+  async () => {
+    const ann = await lab.notebook();
+    await lab.notebook(5_000);
+    const failing = `import sys
+class Trainer: pass
+def train(size):
+    trainer = Trainer(); trainer.history, trainer.batch = [0.9, 0.5], mb(size)
+    raise ValueError('the loss is nan')
+def seen():
+    trainer = sys.last_traceback.tb_next.tb_next.tb_frame.f_locals['trainer']
+    print(trainer.history, type(trainer.batch).__name__)`;
+    await ann.failure(`${TORCH}\n${failing}\ntrain(1400)`);
+    assert.is(await ann.printed('probe = mb(1); seen()'), '[0.9, 0.5] Tensor');
+    await ann.failure('train(5000)');
+    assert.is(await ann.printed('probe = mb(5000); seen()'), '[0.9, 0.5] FreedTensor');
+  },
+);
+
+onPretend(
+  test,
+  'the free memory does not jump when a neighbour starts or ends a cell',
+  async () => {
+    const [ann, bob] = [await lab.notebook(1_000), await lab.notebook()];
+    const readTwice = (file: string): string => `${TORCH}
+before = torch.cuda.mem_get_info()[0]; print('read', flush=True)
+while not os.path.exists('${file}'): time.sleep(0.05)
+time.sleep(1.1); print('change', torch.cuda.mem_get_info()[0] - before >> 20)`;
+    const touch = async (file: string) =>
+      (await lab.notebook()).printed(`%%gpus 0\nopen('${file}', 'w').close()`);
+    let cell = lab.start(bob, readTwice('started'));
+    await lab.untilShown(cell, /read/);
+    const stop = await lab.train(ann);
+    await touch('started');
+    await cell.done;
+    assert.match(textOf(cell.outputs), /^change 0$/m);
+
+    cell = lab.start(bob, readTwice('ended'));
+    await lab.untilShown(cell, /read/);
+    await stop();
+    await touch('ended');
+    await cell.done;
+    assert.match(textOf(cell.outputs), /^change 0$/m);
+  },
+);
+
+onPretend(
+  test,
+  'a cell that refuses for too little free memory gets a note and a turn',
+  async () => {
+    const bob = await lab.notebook();
+    await bob.printed(`${TORCH}\nmb(1);`);
+    const stop = await lab.train(await lab.notebook(5_000));
+    assert.not.match(await bob.failure(`${FREE}; undefined_name`), 'NotebookOS');
+    assert.not.match(await bob.failure("mb(1); raise ValueError('other')"), 'NotebookOS');
+    const load = `if torch.cuda.mem_get_info()[0] < 5000 << 20:
+    raise ValueError('Some modules are dispatched on the CPU or the disk.')
+mb(5000);`;
+    assert.match(await bob.failure(load), /Others had used 5.3 GB. Run it again unchanged/);
+    await bob.printed('%%gpus 0\nother = 1');
+    await bob.printed(load);
+    await stop();
+  },
+);
+
+onPretend(test, 'allocators that try only once get the memory of an idle notebook', async () => {
+  const runtime = "__import__('ctypes').CDLL('libcudart.so.13')";
+  for (const code of [
+    'with torch.cuda.stream(torch.cuda.Stream()): (graph := torch.cuda.CUDAGraph()).capture_begin(); mb(6000)',
+    'with torch.cuda.use_mem_pool(pool := torch.cuda.MemPool()): mb(6000)',
+    `from ctypes import *; assert ${runtime}.cudaMallocAsync(byref(c_void_p()), c_size_t(6000 << 20), None) == 0`,
+    `!PYTORCH_NO_CUDA_MEMORY_CACHING=1 python -c "import torch; torch.empty(6000 << 18, device='cuda')"`,
+  ]) {
+    const ann = await lab.notebook(3_000);
+    await (await lab.notebook()).printed(`${TORCH}\n${code}`);
+    await lab.untilState(ann, 'parked');
+    await lab.clear();
+  }
 });
 
 onPretend(test, 'a neighbour gets the memory of an interrupted cell', async () => {
@@ -121,17 +210,17 @@ onPretend(
     const failing = 'def fail(layers): 1 / 0\ndef outer(layers): fail(layers)';
     await ann.failure(`${TORCH}\n${failing}\nmodel = [mb(2000)]; outer(model * 3)`);
     await ann.printed('step(5000)');
-    assert.match(await debug(ann), /^3$/m);
+    assert.match(await debug(ann), /^\(3, 'kept'\)$/m);
 
     const generator = `def batches():
     try: 1 / 0
     except ZeroDivisionError as error: yield error
     yield 'next batch'
 def train():
-    layers = [mb(3000)]; raise next(loader)
+    layers = [mb(4000)]; raise next(loader)
 loader = batches(); train()`;
     await ann.failure(generator);
-    assert.is(await ann.printed('step(5000); print(next(loader))'), 'next batch');
+    assert.is(await ann.printed('step(4000); print(next(loader))'), 'next batch');
   },
 );
 

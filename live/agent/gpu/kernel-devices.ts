@@ -67,6 +67,9 @@ export interface KernelDevices {
   makeRoom(allocation: Allocation): Promise<Room>;
   /** See `neighboursOf` in ledger/neighbours.ts. */
   neighbours(): Promise<Neighbours>;
+  neighboursHeldMb(): Promise<number>;
+  /** The most memory of other kernels that the running cell was shown as taken. */
+  shownTakenMb(): number;
   /** The memory that the kernel's cell waits for in an allocation, or 0. */
   awaitedMb(): number;
   /** Lets a waiting allocation try again, with the claim that the scheduler has given its cell. */
@@ -152,6 +155,7 @@ export type GpuLedger = Omit<
   | 'read'
   | 'makeRoom'
   | 'neighbours'
+  | 'neighboursHeldMb'
   | 'announce'
   | 'open'
   | 'withAccess'

@@ -334,6 +334,7 @@ export class ProcessRuntime implements KernelRuntime {
       isProven: () => this.#options.events.gpuRoom!.isProven(),
       make: (request) => this.#options.events.gpuRoom!.make(request),
       neighbours: () => this.#options.events.gpuRoom!.neighbours(),
+      neighboursHeldMb: () => this.#options.events.gpuRoom!.neighboursHeldMb(),
     };
     if (this.#options.events.gpuRoom && !this.#stopping)
       this.#gpuRoom = RoomChannel.open(folders, room, this.#host.log);

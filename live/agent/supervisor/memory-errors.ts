@@ -1,6 +1,6 @@
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { OUT_OF_MEMORY } from '../../wire/gpu-memory.ts';
+import { mayBeForMemory, OUT_OF_MEMORY } from '../../wire/gpu-memory.ts';
 
 /** How programs report that a GPU is full. A plain "out of memory" may be about the host's RAM. */
 const PRINTED = [
@@ -51,6 +51,14 @@ export class MemoryErrors {
       (this.#hasPrintedTraceback && hasProgramLeft);
     return (usesCuda && isOwnError(reply)) || (this.#hasPrintedError && hasProgramFailed);
   }
+}
+
+/** Whether the cell or one of its commands has failed in a way that a full GPU can cause. */
+export function mayHaveLackedMemory(reply: JupyterMessage): boolean {
+  const { status, ename, evalue, nbos_exit_code: exitCode } = parseObject(reply.content) ?? {};
+  return status === 'error'
+    ? mayBeForMemory(String(ename), String(evalue))
+    : exitCode !== undefined;
 }
 
 function isOwnError(reply: JupyterMessage): boolean {

@@ -9,7 +9,7 @@ import { heldBy } from '../../log/pins.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
 import type { Room } from '../gpu/ledger/make-room.ts';
 import type { KernelProcess, ProcessDependencies } from './kernel-process.ts';
-import { MemoryErrors } from './memory-errors.ts';
+import { MemoryErrors, mayHaveLackedMemory } from './memory-errors.ts';
 import type { Cell } from './state.ts';
 
 const TORCH_SIZES = /Tried to allocate ([\d.]+) GiB.*?total capacity of ([\d.]+) GiB/;
@@ -130,8 +130,9 @@ export class SharedRun {
       inBackground(log, 'the memory of the GPUs was not read', devices.read(), { kernel });
     if (this.#isJob) return;
     if (!this.#errors.hasFailed(reply, usesCuda, devices.hasProgramLeft())) {
+      if (devices.shownTakenMb() > 0 && mayHaveLackedMemory(reply)) this.#explainShownMemory();
       // Code such as a batch size finder has caught the error, and may have chosen a smaller size.
-      if (this.#hadTooLarge && devices.outsider())
+      else if (this.#hadTooLarge && devices.outsider())
         this.#say(`an allocation of this cell did not fit on its GPU.${this.#outsiderText()}`);
       return;
     }
@@ -161,16 +162,29 @@ export class SharedRun {
     const where = wasShared
       ? `a GPU that it shared. Others had used or reserved ${gbText(this.#neighbours.mb)} of it`
       : 'its GPU, but another one of this server has more';
-    const stuckMb = devices.stuckMb();
-    const caveat =
-      stuckMb > 0
-        ? ` But ${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted, as when RAM is short; nbos status lists them as stuck.`
-        : '';
     const whyNoRoom = wasShared && devices.whyNoRoom();
     const cause = whyNoRoom
       ? ` Asking for room is off, because ${whyNoRoom}: tell your administrator.`
       : '';
-    this.#say(`${failure} ${where}.${outside} ${this.#advice(wasShared)}${caveat}${cause}`);
+    this.#say(
+      `${failure} ${where}.${outside} ${this.#advice(wasShared)}${this.#stuckText()}${cause}`,
+    );
+  }
+
+  /** A library that reads the free memory may refuse with an error of its own, and never allocate. */
+  #explainShownMemory(): void {
+    const { devices } = this.#deps;
+    this.isExhausted = true;
+    devices.ranOutOfMemory(true);
+    this.#say(
+      `this cell read the free memory of a GPU that it shared, and may have failed for lack of it. Others had used ${gbText(devices.shownTakenMb())}. ${this.#advice(true)}${this.#stuckText()} With %%gpus 1, a cell always has the whole GPU.`,
+    );
+  }
+
+  #stuckText(): string {
+    const stuckMb = this.#deps.devices.stuckMb();
+    if (stuckMb === 0) return '';
+    return ` But ${gbText(stuckMb)} stay with idle notebooks that can be neither parked nor restarted, as when RAM is short; nbos status lists them as stuck.`;
   }
 
   #advice(wasShared: boolean): string {

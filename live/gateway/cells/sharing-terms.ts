@@ -2,10 +2,11 @@ import type { CellSubmitted } from '../../../core/events.ts';
 import type { State } from '../../../core/state/state.ts';
 import { parseObject } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
+import { mayBeForMemory } from '../../wire/gpu-memory.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { isCounted, jobSharingOf, sourceOf, wantsWholeGpus } from '../kernels/request.ts';
-import { type CodeOutcome, mayBeForMemory, Repeats } from './repeats.ts';
+import { type CodeOutcome, Repeats } from './repeats.ts';
 
 type Terms = Pick<CellSubmitted, 'wholeGpus' | 'repeat' | 'sweep' | 'leavesGpu'>;
 

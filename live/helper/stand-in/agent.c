@@ -14,50 +14,66 @@
 #include "stand-in.h"
 
 enum { MAX_LINE = 48 };
+// The agent's answer while it has too many of this kernel's requests, and the pause after it.
+enum { ASK_LATER = 'w', PAUSE_NS = 200 * 1000 * 1000 };
 
 // Connects through a file descriptor, because the socket's path may be too long for an address.
+// Returns 0, or the number of the error.
 static int connect_to_agent(int link) {
   const char *path = getenv("NOTEBOOKOS_GPU_ROOM");
   int file = path ? open(path, O_PATH | O_CLOEXEC) : -1;
-  if (file < 0) return -1;
+  if (file < 0) return ENOENT;
   struct sockaddr_un address = {AF_UNIX};
   snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d", file);
-  int result = connect(link, (struct sockaddr *)&address, sizeof address);
+  int error = connect(link, (struct sockaddr *)&address, sizeof address) ? errno : 0;
   close(file);
-  return result;
+  return error;
 }
 
-// Waits for the agent's answer. A signal such as Ctrl-C ends the wait, but routine signals are
-// blocked. There is no timeout, because the cell may be waiting for its turn. If the agent exits,
-// the socket closes.
-static int is_answered(int link) {
+// Waits until `link` is readable or `timeout` has passed, and returns 0 after Ctrl-C. Ctrl-C in a
+// terminal does not pass through the agent, so SIGINT must end the wait. Every other signal with a
+// handler, such as a timer's, is put off. Signals without a handler still end the process.
+static int wait_for(int link, const struct timespec *timeout) {
   sigset_t blocked;
   sigprocmask(SIG_BLOCK, NULL, &blocked);
-  sigaddset(&blocked, SIGCHLD);
-  sigaddset(&blocked, SIGPROF);
-  sigaddset(&blocked, SIGWINCH);
-  return ppoll(&(struct pollfd){link, POLLIN}, 1, NULL, &blocked) == 1;
-}
-
-// Sends the request in `line`, and overwrites it with the answer, which is empty after any error.
-static void ask(char line[MAX_LINE]) {
-  int callers_errno = errno;
-  ssize_t length = strlen(line), answered = 0;
-  int link = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (link >= 0) {
-    int is_sent = connect_to_agent(link) == 0 && send(link, line, length, MSG_NOSIGNAL) == length;
-    if (is_sent && is_answered(link)) answered = recv(link, line, MAX_LINE - 1, 0);
-    close(link);
+  for (int number = 1; number < NSIG; number++) {
+    struct sigaction action;
+    if (number != SIGINT && sigaction(number, NULL, &action) == 0 && action.sa_handler != SIG_DFL)
+      sigaddset(&blocked, number);
   }
-  line[answered > 0 ? answered : 0] = 0;
-  errno = callers_errno;
+  return ppoll(&(struct pollfd){link, POLLIN}, 1, timeout, &blocked) >= 0;
 }
 
-int gets_room(size_t mb, int extra_mb) {
-  char line[MAX_LINE];
-  snprintf(line, sizeof line, "%zu+%d\n", mb, extra_mb);
-  ask(line);
-  return line[0] == 'y';
+// Sends the request, and writes the answer, which is empty after any error. There is no timeout,
+// because the cell may be waiting for its turn. If the agent exits, the socket closes.
+static void ask_once(const char *request, char answer[MAX_LINE]) {
+  memset(answer, 0, MAX_LINE);
+  int link = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  if (link < 0) return;
+  int error = connect_to_agent(link);
+  if (error == EAGAIN) answer[0] = ASK_LATER;
+  if (error == 0) {
+    // Sending fails if the agent has already answered ASK_LATER and closed the socket.
+    int is_sent = send(link, request, strlen(request), MSG_NOSIGNAL) > 0;
+    if (!is_sent || wait_for(link, NULL)) recv(link, answer, MAX_LINE - 1, 0);
+  }
+  close(link);
+}
+
+// Returns 0 if the request should be repeated, and has paused for that.
+static int ask(const char *request, char answer[MAX_LINE]) {
+  int callers_errno = errno;
+  ask_once(request, answer);
+  int is_final = answer[0] != ASK_LATER || !wait_for(-1, &(struct timespec){0, PAUSE_NS});
+  errno = callers_errno;
+  return is_final;
+}
+
+enum room ask_for_room(size_t mb, int extra_mb) {
+  char request[MAX_LINE], answer[MAX_LINE];
+  snprintf(request, sizeof request, "%zu+%d\n", mb, extra_mb);
+  if (!ask(request, answer)) return UNDECIDED;
+  return answer[0] == 'y' ? MADE : REFUSED;
 }
 
 // Parses the digits at `*text`, and skips the separator after them. Avoids strtol and sscanf: newer
@@ -70,9 +86,16 @@ static long read_number(const char **text) {
 }
 
 struct neighbours nbos_neighbours(void) {
-  char line[MAX_LINE] = "?\n";
-  const char *text = line;
-  ask(line);
+  char answer[MAX_LINE];
+  const char *text = answer;
+  while (!ask("?\n", answer)) continue;
   long idle_mb = read_number(&text);
   return (struct neighbours){idle_mb, read_number(&text)};
+}
+
+long nbos_neighbours_mb(void) {
+  char answer[MAX_LINE];
+  const char *text = answer;
+  while (!ask("*\n", answer)) continue;
+  return read_number(&text);
 }

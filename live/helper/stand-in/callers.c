@@ -3,6 +3,7 @@
 #include <dlfcn.h>
 #include <execinfo.h>
 #include <link.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "stand-in.h"
@@ -10,15 +11,24 @@
 enum { MAX_FRAMES = 24 };
 
 // How known libraries react to a failed allocation, by a substring of their path. Any other library
-// is assumed to give up.
-static const struct {
+// is assumed to give up, and so is a known one whose caching allocator is switched off.
+static const struct library {
   const char *path;
   enum reaction reaction;
+  // The environment variable that switches the caching allocator off, and its value that does so.
+  const char *variable, *value;
 } KNOWN[] = {
-    {"/libc10_cuda.so", EMPTIES_CACHE}, {"/cupy_backends/", EMPTIES_CACHE},
-    {"/xla_cuda_plugin.so", SHRINKS},   {"/jaxlib/", SHRINKS},
-    {"/libtensorflow_", SHRINKS},
+    {"/libc10_cuda.so", EMPTIES_CACHE, "PYTORCH_NO_CUDA_MEMORY_CACHING", "1"},
+    {"/cupy_backends/", EMPTIES_CACHE},
+    {"/xla_cuda_plugin.so", SHRINKS, "XLA_PYTHON_CLIENT_ALLOCATOR", "platform"},
+    {"/jaxlib/", SHRINKS, "XLA_PYTHON_CLIENT_ALLOCATOR", "platform"},
+    {"/libtensorflow_", SHRINKS, "TF_GPU_ALLOCATOR", "cuda_malloc"},
 };
+
+static enum reaction reaction_of(const struct library *library) {
+  const char *value = library->variable ? getenv(library->variable) : NULL;
+  return value && !strcmp(value, library->value) ? GIVES_UP : library->reaction;
+}
 
 struct search {
   ElfW(Addr) address;
@@ -56,7 +66,7 @@ enum reaction reaction_of_caller(void) {
     const char *path = library_at(frames[at]);
     if (path == own || strstr(path, "/libcudart")) continue;
     for (size_t known = 0; known < sizeof KNOWN / sizeof *KNOWN; known++)
-      if (strstr(path, KNOWN[known].path)) return KNOWN[known].reaction;
+      if (strstr(path, KNOWN[known].path)) return reaction_of(&KNOWN[known]);
     break;
   }
   return GIVES_UP;

@@ -50,13 +50,17 @@ static void mark_use(void) { mark(&nbos_is_used, "nbos-cuda-used"); }
 // needs: the last size that failed before the library retried with an equal or larger size.
 static __thread size_t failed_bytes, needed_bytes;
 
+// The number of CUDA graphs that are being captured. PyTorch cannot empty its cache meanwhile, and
+// does not repeat a failed allocation. It captures one graph at a time, so the count needs no lock.
+static int captures;
+
 // Whether a failed allocation should ask the agent for room. The calling library first gets the
 // chance to recover by itself, by emptying its cache or by asking for less.
 static int is_needed(size_t bytes, int is_piece) {
   enum reaction reaction = reaction_of_caller();
   // PyTorch's expandable segments grow in pieces of equal size, so a retry cannot be told from a
   // first failure. Ask at once in that case.
-  if (reaction == GIVES_UP || (reaction == EMPTIES_CACHE && is_piece)) return 1;
+  if (reaction == GIVES_UP || (reaction == EMPTIES_CACHE && (is_piece || captures > 0))) return 1;
   if (bytes >= failed_bytes) needed_bytes = failed_bytes;
   failed_bytes = bytes;
   return bytes <= needed_bytes;
@@ -71,11 +75,12 @@ static size_t mb_of(size_t bytes) { return (bytes >> 20) + (bytes % (1 << 20) > 
 #define RETURN_WITH_ROOM(should_ask, bytes, call)                                       \
   int result = call;                                                                    \
   if (result == OUT_OF_MEMORY && !(should_ask)) return result;                          \
-  for (int tries = 0; result == OUT_OF_MEMORY && tries < MAX_TRIES; tries++) {          \
-    int has_room = gets_room(mb_of(bytes), extra_mb(tries));                            \
+  for (int tries = 0; result == OUT_OF_MEMORY && tries < MAX_TRIES;) {                  \
+    enum room room = ask_for_room(mb_of(bytes), extra_mb(tries));                       \
     /* The agent may have refused only the extra memory. */                             \
-    if (has_room || extra_mb(tries) > 0) result = call;                                 \
-    if (!has_room) break;                                                               \
+    if (room != REFUSED || extra_mb(tries) > 0) result = call;                          \
+    if (room == REFUSED) break;                                                         \
+    if (room == MADE) tries++;                                                          \
   }                                                                                     \
   if (bytes > 0) failed_bytes = needed_bytes = 0;                                       \
   return result
@@ -103,6 +108,30 @@ int cuMemCreate(void *handle, size_t bytes, const struct allocation_properties *
                    DRIVER(cuMemCreate, handle, bytes, kind, flags));
 }
 
+// Each function that takes a stream has a twin with the suffix _ptsz, for programs that are compiled
+// with a default stream for each thread. Allocations from a pool ask at once, because the driver has
+// already tried the pool's unused memory.
+#define STREAM_FUNCTIONS(suffix)                                                                 \
+  int cuMemAllocAsync##suffix(void *pointer, size_t bytes, void *stream) {                       \
+    RETURN_WITH_ROOM(1, bytes, DRIVER(cuMemAllocAsync##suffix, pointer, bytes, stream));         \
+  }                                                                                              \
+  int cuMemAllocFromPoolAsync##suffix(void *pointer, size_t bytes, void *pool, void *stream) {   \
+    RETURN_WITH_ROOM(1, bytes,                                                                   \
+                     DRIVER(cuMemAllocFromPoolAsync##suffix, pointer, bytes, pool, stream));     \
+  }                                                                                              \
+  int cuStreamBeginCapture_v2##suffix(void *stream, int mode) {                                  \
+    int result = DRIVER(cuStreamBeginCapture_v2##suffix, stream, mode);                          \
+    if (result == SUCCESS) captures++;                                                           \
+    return result;                                                                               \
+  }                                                                                              \
+  int cuStreamEndCapture##suffix(void *stream, void *graph) {                                    \
+    if (captures > 0) captures--;                                                                \
+    return DRIVER(cuStreamEndCapture##suffix, stream, graph);                                    \
+  }
+
+STREAM_FUNCTIONS()
+STREAM_FUNCTIONS(_ptsz)
+
 int cuMemAllocManaged(void *pointer, size_t bytes, unsigned flags) {
   static int is_marked;
   mark(&is_marked, "nbos-managed-memory");
@@ -116,8 +145,7 @@ int cuMemGetInfo_v2(size_t *free_bytes, size_t *total_bytes) {
   int result = DRIVER(cuMemGetInfo_v2, free_bytes, total_bytes);
   if (result != SUCCESS || !free_bytes || !total_bytes) return result;
   if (!is_tensorflow_starting(__builtin_return_address(0))) return result;
-  struct neighbours others = nbos_neighbours();
-  size_t alone_bytes = *free_bytes + ((size_t)(others.idle_mb + others.busy_mb) << 20);
+  size_t alone_bytes = *free_bytes + ((size_t)nbos_neighbours_mb() << 20);
   *free_bytes = alone_bytes < *total_bytes ? alone_bytes : *total_bytes;
   return result;
 }
@@ -130,12 +158,15 @@ int cuGetProcAddress_v2(const char *, void **, int, uint64_t, void *);
 // of a function, which may take other arguments, is left alone.
 static int replaced(int result, void **function) {
 #define WRAPPED(name) {#name, name}
+#define WITH_TWIN(name) WRAPPED(name), WRAPPED(name##_ptsz)
   static const struct {
     const char *name;
     void *wrapper;
   } FUNCTIONS[] = {
       WRAPPED(cuDevicePrimaryCtxRetain), WRAPPED(cuMemAlloc_v2),    WRAPPED(cuMemCreate),
       WRAPPED(cuMemAllocManaged),        WRAPPED(cuGetProcAddress), WRAPPED(cuGetProcAddress_v2),
+      WITH_TWIN(cuMemAllocAsync),         WITH_TWIN(cuMemAllocFromPoolAsync),
+      WITH_TWIN(cuStreamBeginCapture_v2), WITH_TWIN(cuStreamEndCapture),
   };
   mark_use();
   if (result != SUCCESS || !function || !*function) return result;

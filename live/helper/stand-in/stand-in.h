@@ -2,11 +2,15 @@
 
 // agent.c
 
-// Waits until the agent has made room for `mb` more megabytes, or for a CUDA context if `mb` is 0.
-// Returns 0 if there will be no room. `extra_mb` is additional memory that should be free.
-int gets_room(size_t mb, int extra_mb);
+// UNDECIDED: the agent has too many of this kernel's requests, so try the allocation and ask again.
+enum room { REFUSED, MADE, UNDECIDED };
 
-// The memory that other kernels hold on this kernel's GPU. gpu/stand_in.py calls this too.
+// Waits until the agent has made room for `mb` more megabytes, or for a CUDA context if `mb` is 0.
+// `extra_mb` is additional memory that should be free.
+enum room ask_for_room(size_t mb, int extra_mb);
+
+// The memory that other kernels hold on this kernel's GPU, for gpu/stand_in.py. The agent takes the
+// call to mean that the cell is shown `busy_mb` as taken.
 struct neighbours {
   // the memory that idle kernels would give up for an allocation
   long idle_mb;
@@ -14,6 +18,9 @@ struct neighbours {
   long busy_mb;
 };
 struct neighbours nbos_neighbours(void);
+
+// All memory that other kernels hold on this kernel's GPU.
+long nbos_neighbours_mb(void);
 
 // callers.c
 

@@ -210,9 +210,23 @@ cudaError_t cudaDeviceGetStreamPriorityRange(int *least, int *greatest) {
   return synchronize();
 }
 
+cudaError_t cudaMallocAsync(void **pointer, size_t bytes, cudaStream_t stream) {
+  TRY(enter() ?: LOOKED_UP(cuMemAllocAsync)((CUdeviceptr *)pointer, bytes, stream));
+  return cudaSuccess;
+}
+
+cudaError_t cudaStreamBeginCapture(cudaStream_t stream, enum cudaStreamCaptureMode mode) {
+  TRY(enter() ?: LOOKED_UP(cuStreamBeginCapture)(stream, (CUstreamCaptureMode)mode));
+  return cudaSuccess;
+}
+
+cudaError_t cudaStreamEndCapture(cudaStream_t stream, cudaGraph_t *graph) {
+  TRY(enter() ?: LOOKED_UP(cuStreamEndCapture)(stream, graph));
+  return cudaSuccess;
+}
+
 cudaError_t cudaStreamIsCapturing(cudaStream_t stream, enum cudaStreamCaptureStatus *status) {
-  *status = cudaStreamCaptureStatusNone;
-  TRY(start());
+  TRY(start() ?: cuStreamIsCapturing(stream, (CUstreamCaptureStatus *)status));
   return cudaSuccess;
 }
 
@@ -221,6 +235,7 @@ cudaError_t cudaStreamGetCaptureInfo(cudaStream_t stream, enum cudaStreamCapture
                                      unsigned long long *id, cudaGraph_t *graph,
                                      const cudaGraphNode_t **nodes, const cudaGraphEdgeData **edges,
                                      size_t *count) {
+  if (id) *id = 1;
   return cudaStreamIsCapturing(stream, status);
 }
 #endif

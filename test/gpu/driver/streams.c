@@ -27,10 +27,31 @@ CUresult cuCtxGetStreamPriorityRange(int *least, int *greatest) {
   return cuCtxSynchronize();
 }
 
+// A capture records nothing, and only shows in the status of its stream.
+static CUstream capturing;
+
+CUresult cuStreamBeginCapture(CUstream stream, CUstreamCaptureMode mode) {
+  capturing = stream;
+  return cuCtxSynchronize();
+}
+
+CUresult cuStreamEndCapture(CUstream stream, CUgraph *graph) {
+  capturing = NULL;
+  return create(graph);
+}
+
 CUresult cuStreamIsCapturing(CUstream stream, CUstreamCaptureStatus *status) {
-  *status = CU_STREAM_CAPTURE_STATUS_NONE;
+  int is_active = stream && stream == capturing;
+  *status = is_active ? CU_STREAM_CAPTURE_STATUS_ACTIVE : CU_STREAM_CAPTURE_STATUS_NONE;
   return CUDA_SUCCESS;
 }
+
+// [API] A pool that cannot grow fails at once. This pool keeps no unused memory.
+CUresult cuMemAllocAsync(CUdeviceptr *pointer, size_t bytes, CUstream stream) {
+  return cuMemAlloc(pointer, bytes);
+}
+
+CUresult cuMemFreeAsync(CUdeviceptr pointer, CUstream stream) { return cuMemFree(pointer); }
 
 CUresult cuEventCreate(CUevent *event, unsigned flags) { return create(event); }
 CUresult cuEventDestroy(CUevent event) { return destroy(event); }

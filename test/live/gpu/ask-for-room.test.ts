@@ -1,9 +1,18 @@
 // The stand-in for the driver's library and its channel, with a mock driver, libraries and ledger.
 import { execFile, execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { pino } from 'pino';
 import { test } from 'uvu';
@@ -31,6 +40,10 @@ int cuMemAlloc_v2(void *to, size_t bytes) {
 }
 int cuMemAlloc_v3(void *to, size_t bytes) { return 2; }
 int cuMemCreate(void *to, size_t bytes) { return cuMemAlloc_v2(to, bytes); }
+int cuMemAllocAsync(void *to, size_t bytes) { return cuMemAlloc_v2(to, bytes); }
+int cuMemAllocFromPoolAsync_ptsz(void *to, size_t bytes) { return cuMemAlloc_v2(to, bytes); }
+int cuStreamBeginCapture_v2(void) { return 0; }
+int cuStreamEndCapture(void) { return 0; }
 int cuDevicePrimaryCtxRetain(void *to, int mb) { return cuMemAlloc_v2(to, mb << 20); }
 int cuMemGetInfo_v2(size_t *free, size_t *total) { *free = 1 << 20; *total = 100 << 20; return 0; }
 int cuGetProcAddress_v2(const char *name, void **function, int version) {
@@ -44,9 +57,18 @@ int cudaMalloc(long bytes, int version) {
   return allocate(0, bytes);
 }`;
 const USER = `int cudaMalloc(long, int), cuMemCreate(void *, long, int *, long);
-int cuMemGetInfo_v2(long *, long *);
+int cuMemGetInfo_v2(long *, long *), cuStreamBeginCapture_v2(long, int), cuStreamEndCapture(long, long);
+int cuMemAllocAsync(long, long, long), cuMemAllocFromPoolAsync_ptsz(long, long, long, long);
 int once(int mb) { return cudaMalloc((long)mb << 20, 13000); }
 int twice(int mb) { return once(mb) ? once(mb) : 0; }
+int pooled(int mb) { return cuMemAllocAsync(0, (long)mb << 20, 0); }
+int own_pool(int mb) { return cuMemAllocFromPoolAsync_ptsz(0, (long)mb << 20, 0, 0); }
+int captured(int mb) {
+  cuStreamBeginCapture_v2(0, 0);
+  int result = once(mb);
+  cuStreamEndCapture(0, 0);
+  return result;
+}
 int future(int mb) { return cudaMalloc((long)mb << 20, 99000); }
 int piece(int mb, int exportable) {
   return cuMemCreate(0, (long)mb << 20, (int[]){1, exportable, 1}, 0);
@@ -79,13 +101,16 @@ async function open(make: GpuRoom['make'], isProven = () => true) {
   const top = mkdtempSync(join(folder, 'kernel-'));
   const home = join(top, 'longer than the address of a socket '.repeat(4));
   mkdirSync(home);
-  const room = { make, isProven, neighbours: async () => ({ idleMb: 20, busyMb: 30 }) };
+  const neighbours = async () => ({ idleMb: 20, busyMb: 30 });
+  const room = { make, isProven, neighbours, neighboursHeldMb: async () => 50 };
   const channel = (await RoomChannel.open({ home, shown: '' }, room, pino({ level: 'silent' })))!;
   const run = (code: string, libraryPath = folder) => {
     const users = Object.entries(USERS).map(([name, file]) => `${name} = ctypes.CDLL('${file}')`);
     const program = `${LOAD_STAND_IN}
 import signal
+from concurrent.futures import ThreadPoolExecutor
 signal.signal(signal.SIGINT, lambda *_: None)
+signal.signal(signal.SIGALRM, lambda *_: None)
 ${libraryPath === folder ? users.join('\n') : ''}
 print(${code}, end='')
 signal.signal(signal.SIGINT, signal.SIG_IGN)`;
@@ -110,6 +135,11 @@ check('a library first helps itself, and then asks for what it needs', async () 
     ['torch.twice(5)', [5]],
     ['torch.once(9) and torch.twice(5)', [5]],
     ['torch.piece(20, 0)', [20]],
+    ['torch.captured(5) and torch.once(7)', [5]],
+    ['torch.pooled(5) and other.own_pool(6)', [5, 6]],
+    ["os.putenv('PYTORCH_NO_CUDA_MEMORY_CACHING', '1') or torch.once(5)", [5]],
+    ["os.putenv('XLA_PYTHON_CLIENT_ALLOCATOR', 'platform') or jax.once(5)", [5]],
+    ["os.putenv('TF_GPU_ALLOCATOR', 'cuda_malloc') or tensorflow.once(5)", [5]],
     ['jax.shrinking(16, 7)', []],
     ['jax.shrinking(16, 7) and jax.shrinking(16, 7)', [7]],
     ['tensorflow.shrinking(8, 8) and tensorflow.shrinking(8, 8)', [8]],
@@ -166,6 +196,37 @@ check('an interrupt ends the wait, by its signal or through the agent', async ()
     assert.ok(await withdrawn);
     await channel.close();
   }
+});
+
+check('a handled signal does not end the wait, and a fatal one ends the process', async () => {
+  const status = (): string => readFileSync(`/proc/${running.child.pid}/status`, 'utf8');
+  const { channel, top, run } = await open(async ({ mb, signal }) => {
+    while (!/^State:\s+S/m.test(status())) await sleep(5);
+    running.child.kill(mb === 2 ? 'SIGALRM' : 'SIGTERM');
+    if (mb === 3) await once(signal, 'abort');
+    // The signal either stays pending, or ends the wait.
+    while (!signal.aborted && /^ShdPnd:\s+0+$/m.test(status())) await sleep(5);
+    if (mb === 2 && !signal.aborted) writeFileSync(join(top, 'room'), '');
+    return true;
+  });
+  let running = run('other.once(3)');
+  assert.is(await running.catch(({ signal }) => signal), 'SIGTERM');
+  running = run('other.once(2)');
+  assert.is((await running).stdout, '0');
+  await channel.close();
+});
+
+check('more threads can wait than the agent has connections for', async () => {
+  const threads = 70;
+  const { channel, top, run } = await open(async () => {
+    const count = (): number => readdirSync(`/proc/${running.child.pid}/task`).length;
+    while (!existsSync(join(top, 'room')) && count() <= threads) await sleep(5);
+    writeFileSync(join(top, 'room'), '');
+    return true;
+  });
+  const running = run(`set(ThreadPoolExecutor(${threads}).map(other.once, [2] * ${threads}))`);
+  assert.is((await running).stdout, '{0}');
+  await channel.close();
 });
 
 check('malformed requests do not reach the ledger, and many refusals end no asking', async () => {

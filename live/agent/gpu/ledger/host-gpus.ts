@@ -498,6 +498,9 @@ export class HostGpus {
     if (this.#processes.get(kernel)?.state === 'parked') return;
     this.#processes.delete(kernel);
     this.requests.dropRequest(kernel);
+    // A terminal keeps its lease for days, so its next program is shown the neighbours afresh.
+    for (const lease of this.#leases.values())
+      if (lease.kernel === kernel && lease.shown) lease.shown.isOutdated = true;
   }
 
   /** The kernel's process has ended, and its memory is free. Leases stay as they are. */

@@ -2,9 +2,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isWorthQueuing } from '../../../../core/allocation/handover.ts';
 import { contextMbOf, roomMb, SHORT_CELL_MS, UNUSABLE_MB } from '../../../../core/gpus/booking.ts';
 import type { RoomRequest } from '../../kernel/room/request.ts';
-import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpus } from './host-gpus.ts';
-import { sharedGpuOf } from './neighbours.ts';
+import { type NeighbourParts, sharedGpuOf } from './neighbours.ts';
 
 const POLL_MS = 200;
 /** The room stays booked until the repeated allocation shows in a reading. */
@@ -12,11 +11,7 @@ const BOOKED_MS = 2_000;
 /** The longest wait for idle neighbours to give way. One that must end first saves its variables. */
 const MAX_GIVING_WAY_MS = 300_000;
 
-export interface RoomParts {
-  readonly gpus: HostGpus;
-  readonly meter: GpuMeter;
-  /** Resolves after a fresh reading of the driver. */
-  read(): Promise<void>;
+export interface RoomParts extends NeighbourParts {
   /** Sends a heartbeat now. */
   announce(): void;
 }

@@ -4,52 +4,113 @@ import { isShareable } from '../../../../core/state/gpu.ts';
 import type { Neighbours } from '../../kernel/room/request.ts';
 import type { GpuMeter } from './gpu-meter.ts';
 import type { HostGpus } from './host-gpus.ts';
+import type { KernelOnGpus, ShownNeighbours } from './records.ts';
 
 const NONE: Neighbours = { idleMb: 0, busyMb: 0 };
 const POLL_MS = 100;
 /** The longest wait for a neighbouring kernel that is already giving up its GPU memory. */
 const MAX_SETTLING_MS = 10_000;
 
+export interface NeighbourParts {
+  readonly gpus: HostGpus;
+  readonly meter: GpuMeter;
+  /** Resolves after a fresh reading of the driver. */
+  read(): Promise<void>;
+}
+
 /**
- * How much memory other kernels hold on this kernel's shared GPU, and how much of that memory
- * `makeRoom` could free without queueing. The kernel adds the latter to the free memory that the
- * driver reports.
+ * How much memory other kernels hold on this kernel's shared GPU, and how much of that counts as
+ * idle. The kernel adds the latter to the free memory that the driver reports.
+ *
+ * A cell's first call decides who counts as idle. Otherwise the free memory would jump whenever a
+ * neighbour's cell starts or ends, and libraries such as vLLM compare two readings.
  */
-export async function neighboursOf(
+export async function neighboursOf(parts: NeighbourParts, kernel: string): Promise<Neighbours> {
+  const { gpus } = parts;
+  const leaseOf = () => gpus.leases.find((each) => each.kernel === kernel);
+  // A neighbour that counts as idle may be running by now, and may have grown since the last reading.
+  const countedIdle = [...(leaseOf()?.shown?.idleKeepsMb.keys() ?? [])];
+  if (countedIdle.some((other) => gpus.isLeasing(other))) await parts.read();
+  const gpu = await settledGpuOf(parts, kernel);
+  if (gpu === undefined) return NONE;
+
+  const lease = leaseOf();
+  const earlier = lease?.shown;
+  const shown =
+    earlier && !earlier.isOutdated
+      ? earlier
+      : { ...sortNeighbours(gpus, kernel, gpu), takenMb: earlier?.takenMb ?? 0 };
+  let heldMb = 0;
+  let idleMb = 0;
+  for (const other of stayingNeighbours(gpus, kernel, gpu)) {
+    const mb = heldMbOf(other);
+    heldMb += mb;
+    idleMb += Math.max(0, mb - (shown.idleKeepsMb.get(other.kernel) ?? mb));
+    idleMb -= Math.max(0, (shown.bookedMb.get(other.kernel) ?? mb) - mb);
+  }
+  idleMb = Math.max(0, idleMb);
+  const busyMb = heldMb - idleMb;
+  shown.takenMb = Math.max(shown.takenMb, busyMb);
+  if (lease !== undefined) lease.shown = shown;
+  return { idleMb, busyMb };
+}
+
+/** All memory that other kernels hold on this kernel's shared GPU. */
+export async function neighboursHeldMb(parts: NeighbourParts, kernel: string): Promise<number> {
+  const gpu = await settledGpuOf(parts, kernel);
+  const others = gpu === undefined ? [] : stayingNeighbours(parts.gpus, kernel, gpu);
+  return others.reduce((sum, other) => sum + heldMbOf(other), 0);
+}
+
+/** Finds the neighbours whose memory `makeRoom` could free now without queueing. */
+function sortNeighbours(
   gpus: HostGpus,
-  meter: GpuMeter,
   kernel: string,
-): Promise<Neighbours> {
-  // Wait for kernels that are giving up their GPU memory. The driver already reports part of that
-  // memory as free, so it would be counted twice.
+  gpu: number,
+): Pick<ShownNeighbours, 'idleKeepsMb' | 'bookedMb'> {
+  const host = gpus.certainView(kernel, gpu);
+  // Without a lease the kernel is between cells and has not been through the queue, so no other
+  // process may be ended to make room.
+  const needMb = gpus.leasedTo(kernel).length > 0 ? host.gpus[gpu]!.memoryMb : 0;
+  const { steps } = gpus.plan(kernel, [gpu], { needMb, spareMb: Infinity }, host);
+  const idleKeepsMb = new Map<string, number>();
+  const bookedMb = new Map<string, number>();
+  for (const other of stayingNeighbours(gpus, kernel, gpu)) {
+    const kinds = steps.filter(({ of }) => of.kernel === other.kernel).map(({ kind }) => kind);
+    if (other.claim !== undefined) bookedMb.set(other.kernel, occupiedMb(other));
+    else if (other.isBusy) continue;
+    else if (kinds.includes('park') || kinds.includes('end')) idleKeepsMb.set(other.kernel, 0);
+    else if (kinds.includes('trim'))
+      idleKeepsMb.set(other.kernel, heldMbOf(other) - (other.cacheMb ?? 0));
+  }
+  return { idleKeepsMb, bookedMb };
+}
+
+/**
+ * Waits for kernels that are giving up their GPU memory, and returns the kernel's shared GPU. The
+ * driver already reports part of that memory as free, so it would be counted twice.
+ */
+async function settledGpuOf(
+  { gpus, meter }: NeighbourParts,
+  kernel: string,
+): Promise<number | undefined> {
   const isLeaving = (other: string): boolean =>
     other !== kernel && gpus.requests.wayOut(other) !== undefined;
   const giveUpAt = performance.now() + MAX_SETTLING_MS;
   const gpuOf = (): number | undefined => sharedGpuOf(gpus, meter, kernel);
   while (gpus.residentsOn(gpuOf() ?? -1).some(isLeaving) && performance.now() < giveUpAt)
     await sleep(POLL_MS);
-  const gpu = gpuOf();
-  if (gpu === undefined) return NONE;
+  return gpuOf();
+}
 
-  const host = gpus.certainView(kernel, gpu);
-  const others = host.processes.filter((each) => each.kernel !== kernel && occupies(each, gpu));
-  // Without a lease the kernel is between cells and has not been through the queue, so no other
-  // process may be ended to make room.
-  const needMb = gpus.leasedTo(kernel).length > 0 ? host.gpus[gpu]!.memoryMb : 0;
-  const { steps } = gpus.plan(kernel, [gpu], { needMb, spareMb: Infinity }, host);
-  let heldMb = 0;
-  let idleMb = 0;
-  for (const other of others.filter((each) => !isLeaving(each.kernel))) {
-    const mb = other.keptMb / other.cards.length;
-    const kinds = steps.filter(({ of }) => of === other).map(({ kind }) => kind);
-    heldMb += mb;
-    if (other.claim !== undefined) idleMb -= occupiedMb(other) - mb;
-    else if (other.isBusy) continue;
-    else if (kinds.includes('park') || kinds.includes('end')) idleMb += mb;
-    else if (kinds.includes('trim')) idleMb += other.cacheMb ?? 0;
-  }
-  idleMb = Math.max(0, idleMb);
-  return { idleMb, busyMb: heldMb - idleMb };
+function stayingNeighbours(gpus: HostGpus, kernel: string, gpu: number): KernelOnGpus[] {
+  const stays = (other: KernelOnGpus): boolean =>
+    other.kernel !== kernel && occupies(other, gpu) && !gpus.requests.wayOut(other.kernel);
+  return gpus.certainView(kernel, gpu).processes.filter(stays);
+}
+
+function heldMbOf({ keptMb, cards }: KernelOnGpus): number {
+  return keptMb / cards.length;
 }
 
 /** The shared GPU on which the kernel can ask for room. Undefined unless there is exactly one. */

@@ -17,6 +17,20 @@ export interface Lease {
   readonly at: number;
   /** room that neighbours are making, or have just made, for an allocation that failed */
   room?: { readonly needMb: number; readonly until: number };
+  /** set when the cell first reads the free memory */
+  shown?: ShownNeighbours | undefined;
+}
+
+/** How a cell is shown the memory of its neighbours. Both maps are by kernel. */
+export interface ShownNeighbours {
+  /** The neighbours that count as idle, and the memory that each would keep all the same. */
+  readonly idleKeepsMb: ReadonlyMap<string, number>;
+  /** The memory that each running neighbour had booked. */
+  readonly bookedMb: ReadonlyMap<string, number>;
+  /** The most memory of neighbours that the cell was shown as taken. */
+  takenMb: number;
+  /** The program that was shown these neighbours has ended. */
+  isOutdated?: true;
 }
 
 /** A kernel's process, as the planner sees it. */

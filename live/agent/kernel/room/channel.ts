@@ -10,7 +10,10 @@ import { Pace } from './pace.ts';
 import type { GpuRoom, RoomRequest } from './request.ts';
 
 const SOCKET = 'gpu-room';
-const MAX_CONNECTIONS = 16;
+/** Requests beyond these limits are answered with ASK_LATER, and the stand-in repeats them. */
+const MAX_CONNECTIONS = 64;
+const MAX_QUEUED_ALLOCATIONS = 16;
+const ASK_LATER = 'w';
 /**
  * Minimum gaps between the requests of a kernel that asks very often. Granted requests get the
  * longer gap, because only they disturb other kernels.
@@ -105,16 +108,19 @@ export class RoomChannel {
   async #listen(library: Uint8Array): Promise<void> {
     this.#library = library;
     this.offerLibrary();
-    this.#server.maxConnections = MAX_CONNECTIONS;
     await once(this.#server.listen({ path: this.#socket, writableAll: true }).unref(), 'listening');
     this.#server.on('error', (err) => this.#log.warn({ err }, 'a request for GPU memory was lost'));
   }
 
   #serve(link: Socket): void {
+    link.on('error', () => link.destroy());
+    if (this.#links.size >= MAX_CONNECTIONS) {
+      link.end(ASK_LATER, () => link.destroy());
+      return;
+    }
     const gone = new AbortController();
     const timer = setTimeout(() => link.destroy(), MAX_SILENCE_MS);
     this.#links.add(link);
-    link.on('error', () => link.destroy());
     link.on('close', () => {
       clearTimeout(timer);
       this.#links.delete(link);
@@ -134,19 +140,27 @@ export class RoomChannel {
   }
 
   async #answer(request: string, signal: AbortSignal): Promise<string> {
-    if (request === '?\n') return this.#queries(() => this.#describeNeighbours(signal));
+    if (request === '?\n')
+      return this.#query(signal, async () => {
+        const { idleMb, busyMb } = await this.#room.neighbours();
+        return [idleMb, busyMb];
+      });
+    if (request === '*\n')
+      return this.#query(signal, async () => [await this.#room.neighboursHeldMb()]);
     const sizes = /^(\d{1,9})\+(\d{1,4})\n$/.exec(request);
     if (sizes === null) return '';
+    if (this.#allocations.pendingCount >= MAX_QUEUED_ALLOCATIONS) return ASK_LATER;
     const asked = { mb: Number(sizes[1]), extraMb: Number(sizes[2]), signal };
     return (await this.#allocations(() => this.#makeRoom(asked))) ? 'y' : 'n';
   }
 
-  async #describeNeighbours(signal: AbortSignal): Promise<string> {
-    if (signal.aborted) return '';
-    await this.#answers.turn();
-    this.#answers.count();
-    const { idleMb, busyMb } = await this.#room.neighbours();
-    return `${Math.floor(idleMb)} ${Math.floor(busyMb)}\n`;
+  #query(signal: AbortSignal, readMb: () => Promise<number[]>): Promise<string> {
+    return this.#queries(async () => {
+      if (signal.aborted) return '';
+      await this.#answers.turn();
+      this.#answers.count();
+      return `${(await readMb()).map(Math.floor).join(' ')}\n`;
+    });
   }
 
   async #makeRoom(asked: RoomRequest): Promise<boolean> {

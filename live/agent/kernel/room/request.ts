@@ -21,5 +21,8 @@ export interface GpuRoom {
   isProven(): boolean;
   /** Frees memory on the kernel's GPU. False if it cannot. */
   make(request: RoomRequest): Promise<boolean>;
+  /** Call when the kernel's code reads the free memory, which then includes `idleMb`. */
   neighbours(): Promise<Neighbours>;
+  /** All memory that other kernels hold on the kernel's GPU. */
+  neighboursHeldMb(): Promise<number>;
 }

@@ -66,6 +66,15 @@ def ask_for_neighbours() -> 'tuple[int, int]':
     return answer.idle_mb, answer.busy_mb
 
 
+def neighbours_bytes() -> int:
+    """All memory that other kernels hold on this GPU, or 0 if allocations cannot ask for it."""
+    import ctypes
+
+    if AVAILABLE_MEMORY not in sys.meta_path:
+        return 0
+    return ctypes.CFUNCTYPE(ctypes.c_long)(('nbos_neighbours_mb', ctypes.CDLL(NAME)))() << 20
+
+
 class AvailableMemory:
     """Counts idle neighbours' memory as free, as Linux does with its page cache."""
 
