@@ -5,7 +5,7 @@ import { CGROUPS, ENGINE, ENGINE_LIMITS, NETWORK, SECCOMP, STORAGE } from './che
 import { PORTS } from './checks/free-ports.ts';
 import { GATEWAY, SAME_HOSTS, SAME_WORKSPACE } from './checks/gateway.ts';
 import { GPU_TRIALS } from './checks/gpu-trials.ts';
-import { GPU_FEATURES, GPUS } from './checks/gpus.ts';
+import { ASKING_FOR_ROOM, GPU_FEATURES, GPUS } from './checks/gpus.ts';
 import { ACCOUNTS, DATASETS, ENVIRONMENTS, HOMES, SECOND_HOMES } from './checks/grants.ts';
 import { IMAGE } from './checks/image.ts';
 import { INSTALLATION } from './checks/installation.ts';
@@ -66,6 +66,7 @@ export const QUICK_CHECKS: readonly Check[] = [
   PYTHON,
   ENGINE,
   GPUS,
+  ASKING_FOR_ROOM,
   SECOND_HOMES,
   DATASETS,
   CERTIFICATE,

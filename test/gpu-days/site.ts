@@ -46,6 +46,7 @@ function trialsWith(gpus: number, parking: Verdict): ParkingTrials {
     models: new Array(gpus).fill('A'),
     recall: async (subject) => (subject === 'stand-in' ? { is: 'passed' } : parking),
     forget: async () => undefined,
+    users: () => [],
     run: async () => parking,
   };
 }

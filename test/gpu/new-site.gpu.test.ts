@@ -1,13 +1,19 @@
-// The gate's one path through a shared GPU, on the defaults of a new site.
+// The gate's paths through a shared GPU: on a new site, and on a host that has just joined one.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { NVIDIA_PLACES } from '../../live/agent/gpu/nvidia.ts';
 import { listsOwnPids } from '../../live/agent/gpu/nvidia-pids.ts';
+import { freePort } from '../../live/wire/free-port.ts';
+import { LONG_HOST_TIMEOUT, NO_POOL, System } from '../live/e2e/system.ts';
+import { scratchFolder } from '../traces/scratch.ts';
+import { pythonWithTorch } from './device.ts';
 import { Lab } from './lab.ts';
-import { GPUS, onPretend } from './one-host.ts';
+import { GPUS, Notebook, onPretend } from './one-host.ts';
+import { setMachine } from './pretend-machine.ts';
 
 const test = suite('a new site');
 
@@ -42,6 +48,65 @@ onPretend(
     } finally {
       await lab.stop();
     }
+  },
+);
+
+/** Runs `work` as soon as a new host has joined. `prefix` are words before the agent's command. */
+async function onNewHost(
+  prefix: readonly string[],
+  work: (system: System, hostData: string) => Promise<void>,
+): Promise<void> {
+  const folder = mkdtempSync(join(scratchFolder(), 'site-'));
+  const system = System.on(join(folder, 'gateway'));
+  const data = join(folder, 'h1');
+  try {
+    await system.nbos(['keys', '--data', system.data, '--out', folder]);
+    const link = `127.0.0.1:${await freePort()}`;
+    const place = ['--workspace', mkdtempSync(join(folder, 'work-'))];
+    const options = ['--hosts', '1', '--gpus-per-host', '1', ...NO_POOL, ...LONG_HOST_TIMEOUT];
+    await system.start(['gateway', '--listen', link, ...place, ...options]);
+    const host = ['--host', 'h1', '--keys', join(folder, 'agents.keys'), '--data', data];
+    const python = ['--python', await pythonWithTorch(), '--trust-network'];
+    system.spawn(['agent', '--join', link, ...host, ...place, ...python], prefix);
+    await system.untilAvailable('h1 is up', async () => (await system.status()).hosts[0]?.up);
+    await work(system, data);
+  } finally {
+    await system.stop();
+  }
+}
+
+onPretend(test, "a new host's trials cost its first cell nothing", async () => {
+  // A slow start of CUDA makes the trials outlast the start of the notebook.
+  setMachine({ start_ms: 500 });
+  await onNewHost([], async (system) => {
+    const ann = new Notebook(await system.notebook({ KERNEL_GPUS: '1' }));
+    // `load` cannot ask for room, and the GPU has none for a second process beside this one.
+    const printed = await ann.printed(`import subprocess, tiny
+programs = subprocess.getoutput('nvidia-smi --query-compute-apps=pid --format=csv,noheader')
+tiny.load(7700); print(programs.split(), 'gpu-room.so' in open('/proc/self/maps').read())`);
+    assert.is(printed, '[] True');
+    const [host] = (await system.status()).hosts;
+    assert.equal([host!.parking?.state, host!.whyNoRoom], ['on', undefined]);
+  }).finally(() => setMachine({ start_ms: 0 }));
+});
+
+onPretend(
+  test,
+  'a host without a C compiler says so in cell, status and quick doctor',
+  async () => {
+    const folder = mkdtempSync(join(scratchFolder(), 'bin-'));
+    // A shell gives this exit code for a command that it does not find.
+    writeFileSync(join(folder, 'cc'), '#!/bin/sh\nexit 127\n', { mode: 0o755 });
+    const prefix = ['env', `PATH=${folder}:${process.env['PATH']}`];
+    const reason = /asking for room is off.* this host has no C compiler/i;
+    await onNewHost(prefix, async (system, data) => {
+      const notebook = async () => new Notebook(await system.notebook({ KERNEL_GPUS: '1' }));
+      await (await notebook()).printed('import tiny; tiny.malloc(3000)');
+      assert.match(await (await notebook()).failure('import tiny; tiny.malloc(6000)'), reason);
+      assert.match((await system.nbos(['status'])).stdout, reason);
+      const doctor = system.spawn(['doctor', '--quick', '--data', data], prefix);
+      assert.match(await text(doctor.stdout!), reason);
+    });
   },
 );
 

@@ -95,7 +95,7 @@ function parkingText(parking: NonNullable<HostStatus['parking']>): string {
   if (parking.state === 'on' && parking.whyNoExportable)
     return `parking works, except for JAX and PyTorch's expandable segments: ${parking.whyNoExportable}`;
   return {
-    waiting: 'parking is off until a GPU has room for its trial',
+    waiting: 'parking is off until a GPU is free for its trial',
     trying: 'parking is being tried',
     on: 'parking works',
   }[parking.state];

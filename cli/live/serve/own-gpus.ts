@@ -59,7 +59,7 @@ export async function featuresOff(
       isWanted: limits['parking'] !== 0,
       hasContainers: docker !== undefined,
     }),
-    ...(limits['askForRoom'] ? [await roomTold(data)] : []),
+    ...(limits['askForRoom'] !== 0 ? [await roomTold(data)] : []),
     leasesTold(real.unguardedGpus ?? '', docker !== undefined),
   ].flatMap(({ level, found, todo }) =>
     level === 'ok' ? [] : [`warning: ${found}.`, `  ${todo}`],

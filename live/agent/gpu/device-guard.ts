@@ -12,7 +12,7 @@ import type { KernelDevices } from './kernel-devices.ts';
 import { GpuMeter } from './ledger/gpu-meter.ts';
 import { HostGpus } from './ledger/host-gpus.ts';
 import { makeRoom } from './ledger/make-room.ts';
-import { neighboursOf } from './ledger/neighbours.ts';
+import { neighboursHeldMb, neighboursOf } from './ledger/neighbours.ts';
 import { SharedGpus } from './ledger/shared-gpus.ts';
 import { memoryLimitMb } from './memory-limit.ts';
 import { MemoryWatch } from './memory-watch.ts';
@@ -41,6 +41,7 @@ export class DeviceGuard {
   readonly #uses: UseWatch;
   readonly #announce: () => void;
   readonly #parking: ParkingProof;
+  readonly #trials: ParkingTrials | undefined;
 
   constructor(
     count: number,
@@ -51,6 +52,7 @@ export class DeviceGuard {
     trials?: ParkingTrials,
   ) {
     this.#announce = announce;
+    this.#trials = trials;
     this.#limits = { ...AGENT_LIMITS, ...limits };
     const { gpuContextMb: contextMb, parking, parkedMb, parkedMoves, gpuCopyMb } = this.#limits;
     // Containers are outside the agent's cgroup, so its limit does not apply to them.
@@ -79,12 +81,13 @@ export class DeviceGuard {
       limits: this.#limits,
       access,
       log,
+      trials,
     };
     this.#sizes = new MemoryWatch(parts);
     this.#uses = new UseWatch(parts, this.#sizes);
     this.#access = access;
     const refresh = (): Promise<void> => this.#sizes.read().then(announce);
-    this.#parking = new ParkingProof({ ...parts, trials, refresh });
+    this.#parking = new ParkingProof({ ...parts, refresh });
   }
 
   devicesOf(kernel: string): KernelDevices {
@@ -94,6 +97,12 @@ export class DeviceGuard {
     const sizes = this.#sizes;
     const uses = this.#uses;
     const parking = this.#parking;
+    const roomParts = {
+      gpus,
+      meter: this.#meter,
+      read: () => sizes.read(),
+      announce: this.#announce,
+    };
     let waitsForCalm = false;
     const mustWait = (gpu: number | undefined, claim: MemoryClaim | undefined): boolean => {
       waitsForCalm =
@@ -152,15 +161,11 @@ export class DeviceGuard {
         const isShort =
           allocation.mb > 0 || ids.some((id) => this.#meter.freeMb(id) < CONTEXT_ROOM_MB);
         if (isShort && (await parking.giveWay(ids))) return 'made';
-        const parts = {
-          gpus,
-          meter: this.#meter,
-          read: () => sizes.read(),
-          announce: this.#announce,
-        };
-        return makeRoom(parts, kernel, allocation);
+        return makeRoom(roomParts, kernel, allocation);
       },
-      neighbours: () => neighboursOf(gpus, this.#meter, kernel),
+      neighbours: () => neighboursOf(roomParts, kernel),
+      neighboursHeldMb: () => neighboursHeldMb(roomParts, kernel),
+      shownTakenMb: () => shared.leaseOf(kernel)?.shown?.takenMb ?? 0,
       awaitedMb: () => gpus.awaitedMb(kernel),
       endWait: (claim) => void gpus.endWait(kernel, claim),
       whyNoRoom: () => parking.whyNoRoom,
@@ -230,10 +235,7 @@ export class DeviceGuard {
       open:
         this.#access &&
         (async (pid, ids) => {
-          await parking.tryStandIn(ids);
-          const isAlone = ids.some((id) => gpus.holders()[id] === kernel);
-          // A restore is destroyed by too little memory, so it does not begin beside a trial.
-          if (isAlone || gpus.keptBy(kernel)?.state === 'parked') await parking.clear(ids, isAlone);
+          await parking.clear(kernel, ids);
           await permissions.open(kernel, pid, ids);
         }),
       withAccess: (pid, work, parked) => {
@@ -318,9 +320,9 @@ export class DeviceGuard {
     return this.#uses.isBusy;
   }
 
-  /** Processes of kernels on this host. */
+  /** Processes of kernels on this host, with that of a trial. */
   users(): GpuUser[] {
-    return this.#permissions.users();
+    return [...this.#permissions.users(), ...(this.#trials?.users() ?? [])];
   }
 
   #partMb(gpu: number, share: number): number | undefined {

@@ -11,6 +11,7 @@ import type { HostGpus } from './ledger/host-gpus.ts';
 import { keepReserve } from './ledger/reserve.ts';
 import type { SharedGpus } from './ledger/shared-gpus.ts';
 import { DRIVER_OF_HOST } from './nvidia.ts';
+import type { ParkingTrials } from './parking-proof.ts';
 
 /** Interval of memory readings while a cell runs on a shared GPU. Otherwise it is `gpuLookMs`. */
 const READ_MS = 400;
@@ -23,6 +24,7 @@ export interface WatchParts {
   readonly meter: GpuMeter;
   readonly permissions: DevicePermissions;
   readonly access: GpuAccess | undefined;
+  readonly trials: ParkingTrials | undefined;
   readonly limits: AgentLimits;
   readonly log: Logger;
 }
@@ -93,12 +95,13 @@ export class MemoryWatch {
   }
 
   async #read(): Promise<void> {
-    const { gpus, access, meter, shared, permissions } = this.#parts;
+    const { gpus, access, meter, shared, permissions, trials } = this.#parts;
     const users = permissions.users();
     const moves = this.#moves;
     const startedAt = performance.now();
     try {
-      meter.record((await access?.read?.(users)) ?? []);
+      // Name the trial's kernel too, or its memory would count as an outside program's.
+      meter.record((await access?.read?.([...users, ...(trials?.users() ?? [])])) ?? []);
     } catch (error) {
       // The poll of GPU use already logs a failing driver.
       meter.recordFailure((error as Error).message.replace(DRIVER_OF_HOST, ''));

@@ -4,6 +4,7 @@ import { isOverWithin } from '../../async/within.ts';
 import { type ParkingStatus, STAND_IN_AWAITED } from '../../wire/gpu-memory.ts';
 import type { AgentLimits } from '../limits.ts';
 import type { Logger } from '../raft/options.ts';
+import type { GpuUser } from './access.ts';
 import type { GpuMeter } from './ledger/gpu-meter.ts';
 import type { HostGpus } from './ledger/host-gpus.ts';
 
@@ -25,6 +26,8 @@ export type Verdict =
 export interface ParkingTrials {
   /** The model of each GPU. */
   readonly models: readonly string[];
+  /** The process of the trial that is under way, if any. */
+  users(): GpuUser[];
   /** The verdict that is known without a trial, if any. */
   recall(subject: Subject, model: string): Promise<Verdict | undefined>;
   /** Forgets the verdict on parking. */
@@ -57,13 +60,14 @@ interface Model {
 
 /** The GPU memory that a trial fills and compares. */
 export const TRIAL_MB = 32;
-/** Beside a running cell, a trial begins only if it leaves this much free. */
-const MIN_SPARE_MB = 1_024;
 /** The pause after a trial without an answer. It doubles each time. */
 const RETRY_MS = 10_000;
 const MAX_RETRY_MS = 24 * 3_600_000;
-/** The longest time that a host's first cells wait for the trial of the libcuda.so.1 stand-in. */
-const MAX_STAND_IN_WAIT_MS = 60_000;
+/**
+ * The longest time that a cell waits for a first trial of parking. A trial never runs beside a cell,
+ * so one that is cut short may leave parking off until the cell ends.
+ */
+const MAX_FIRST_TRIAL_MS = 60_000;
 const WAITING: Verdict = { is: 'untried', reason: '' };
 
 interface Running {
@@ -91,6 +95,8 @@ export class ParkingProof {
   #running: Running | undefined;
   /** Kernels whose checkpoint has failed since the last successful restore on this host. */
   readonly #failedKernels = new Set<string>();
+  /** Kernels that have a lease, and wait in `clear` before they use it. */
+  readonly #waiting = new Set<string>();
   #pausedUntil = 0;
   #isClosed = false;
 
@@ -143,6 +149,9 @@ export class ParkingProof {
 
   /** Why this host's kernels cannot ask for room, if they cannot. */
   get whyNoRoom(): string | undefined {
+    const { limits, trials } = this.#parts;
+    // No trial has run, so kernels must not load the stand-in even if the option has changed since.
+    if (trials && limits.askForRoom === 0) return 'the agent has started with askForRoom=0';
     const verdict = this.#firstOpen('stand-in');
     return verdict === WAITING ? STAND_IN_AWAITED : verdict?.reason;
   }
@@ -158,50 +167,52 @@ export class ParkingProof {
     return this.#models.parking.size + this.#models['stand-in'].size > 0;
   }
 
-  /**
-   * Resolves when the trial of the stand-in has ended, or cannot run now. A process that starts
-   * CUDA without the stand-in cannot load it later, so a host's first cells wait for the verdict.
-   */
-  async tryStandIn(ids: readonly number[]): Promise<void> {
-    if (ids.length === 0 || this.#firstOpen('stand-in')?.is !== 'untried') return;
-    const giveUpAt = performance.now() + MAX_STAND_IN_WAIT_MS;
-    await isOverWithin(this.#recalled, MAX_STAND_IN_WAIT_MS);
-    for (;;) {
-      const gpu = ids.find((id) => this.#dueOn(id) === 'stand-in' && this.#hasRoom(id, 0));
-      if (gpu !== undefined && !this.#running) this.#begin(gpu);
-      this.poll();
-      const running = this.#running;
-      if (running?.subject !== 'stand-in') return;
-      if (!(await isOverWithin(running.ended, giveUpAt - performance.now()))) return;
-      if (this.#firstOpen('stand-in') !== WAITING) return;
-    }
-  }
-
-  /** Begins a trial that is due, on the emptiest GPU that no cell has to itself. */
+  /** Begins a trial that is due, on the emptiest GPU on which no cell runs. */
   poll(): void {
     const { gpus, meter } = this.#parts;
     if (!this.#hasTrials || this.#running) return;
-    const [gpu] = gpus
-      .holders()
-      .flatMap((holder, id) => (holder === undefined && this.#dueOn(id) ? [id] : []))
-      .filter((id) => this.#hasRoom(id, gpus.leasing(id).length > 0 ? MIN_SPARE_MB : 0))
+    const [gpu] = Array.from({ length: gpus.count }, (_, id) => id)
+      .filter((id) => this.#mayBeginOn(id))
       .sort((a, b) => meter.freeMb(b) - meter.freeMb(a));
     if (gpu !== undefined) this.#begin(gpu);
   }
 
   /**
-   * Resolves when no trial is on these GPUs, after at most `gpuFreeMs`. If the caller has them
-   * `alone`, a trial that is due runs first: with a queue of jobs, it would never find a free GPU.
+   * Call before the kernel uses its lease. Resolves when no trial is on these GPUs. A trial that is
+   * due runs first, because on a busy host it would never find a free GPU.
    */
-  async clear(ids: readonly number[], alone: boolean): Promise<void> {
-    if (!this.#hasTrials) return;
-    const { gpuFreeMs } = this.#parts.limits;
-    await isOverWithin(this.#recalled, gpuFreeMs);
-    const gpu = ids.find((id) => alone && this.#dueOn(id) && this.#hasRoom(id, 0));
-    if (gpu !== undefined && !this.#running) this.#begin(gpu);
-    const running = this.#running;
-    if (running && ids.includes(running.gpu) && !(await isOverWithin(running.ended, gpuFreeMs)))
-      await this.giveWay(ids);
+  async clear(kernel: string, ids: readonly number[]): Promise<void> {
+    if (!this.#hasTrials || ids.length === 0) return;
+    this.#waiting.add(kernel);
+    try {
+      await this.#awaitTrials(ids);
+    } finally {
+      this.#waiting.delete(kernel);
+    }
+  }
+
+  async #awaitTrials(ids: readonly number[]): Promise<void> {
+    const { meter, limits, refresh } = this.#parts;
+    await isOverWithin(this.#recalled, MAX_FIRST_TRIAL_MS);
+    if (!meter.isCurrent && ids.some((id) => this.#dueOn(id)))
+      await isOverWithin(refresh(), limits.gpuFreeMs);
+    for (let ended: Running | undefined; ; ) {
+      const gpu = ids.find((id) => this.#mayBeginOn(id));
+      if (gpu !== undefined && !this.#running) this.#begin(gpu);
+      this.poll();
+      const running = this.#running;
+      if (running === undefined || running === ended) return;
+      // A process that starts CUDA without the stand-in cannot load it later. So wait for its first
+      // verdict, on whichever GPU and however long: each step of a trial has a timeout.
+      if (this.#firstOpen('stand-in') === WAITING) await running.ended;
+      else if (!ids.includes(running.gpu)) return;
+      else {
+        const isFirst = this.#firstOpen(running.subject) === WAITING;
+        const limitMs = isFirst ? MAX_FIRST_TRIAL_MS : limits.gpuFreeMs;
+        if (!(await isOverWithin(running.ended, limitMs))) await this.giveWay(ids);
+      }
+      ended = running;
+    }
   }
 
   /** Ends a trial on one of these GPUs, because a user needs its memory. False if there is none. */
@@ -255,16 +266,19 @@ export class ParkingProof {
     return modelOf('stand-in')?.verdict !== WAITING && isDue('parking') ? 'parking' : undefined;
   }
 
-  #hasRoom(gpu: number, spareMb: number): boolean {
-    const { meter, limits } = this.#parts;
-    return meter.isCurrent && meter.freeMb(gpu) >= limits.gpuContextMb + TRIAL_MB + spareMb;
+  /** Not all of a cell's allocations can ask for room, so no trial begins beside a cell. */
+  #mayBeginOn(gpu: number): boolean {
+    const { gpus, meter, limits } = this.#parts;
+    const hasRoom = meter.isCurrent && meter.freeMb(gpu) >= limits.gpuContextMb + TRIAL_MB;
+    const isUnused = gpus.leasing(gpu).every((kernel) => this.#waiting.has(kernel));
+    return hasRoom && isUnused && this.#dueOn(gpu) !== undefined;
   }
 
   #begin(gpu: number): void {
     const { trials, log, refresh } = this.#parts;
     const stop = new AbortController();
     const subject = this.#dueOn(gpu)!;
-    const isProven = this.#models['stand-in'].size > 0 && this.whyNoRoom === undefined;
+    const isProven = this.whyNoRoom === undefined;
     const ended = trials!.run(subject, gpu, stop.signal, isProven).then((verdict) => {
       this.#running = undefined;
       if (this.#isClosed) return;

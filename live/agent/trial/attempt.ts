@@ -53,6 +53,7 @@ export class Attempt {
       gpuRoom: {
         isProven: () => hasStandIn,
         neighbours: async () => ({ idleMb: 0, busyMb: 0 }),
+        neighboursHeldMb: async () => 0,
         make: async () => {
           this.requests++;
           return false;
@@ -61,7 +62,7 @@ export class Attempt {
     });
   }
 
-  get #user(): GpuUser {
+  get user(): GpuUser {
     return { id: this.#meta.kernel, pid: this.#runtime.pid };
   }
 
@@ -73,8 +74,8 @@ export class Attempt {
     await Promise.race([this.#runtime.start(), this.#aborted]);
     const cuda = this.#runtime.cards;
     if (cuda === undefined) throw failure('its kernel has no helper');
-    await this.step(access.started(this.#user));
-    await this.step(access.lease(this.#user, [this.#gpu]));
+    await this.step(access.started(this.user));
+    await this.step(access.lease(this.user, [this.#gpu]));
     return cuda;
   }
 
@@ -90,7 +91,7 @@ export class Attempt {
 
   async heldMb(): Promise<number> {
     return (
-      (await this.step(this.#parts.access.heldMb?.(this.#user) ?? Promise.resolve(0))) || TRIAL_MB
+      (await this.step(this.#parts.access.heldMb?.(this.user) ?? Promise.resolve(0))) || TRIAL_MB
     );
   }
 
@@ -98,7 +99,7 @@ export class Attempt {
     return (await this.step(this.#parts.access.freeMb?.() ?? Promise.resolve([])))[this.#gpu];
   }
 
-  async isFreed(user = this.#user): Promise<boolean> {
+  async isFreed(user = this.user): Promise<boolean> {
     const giveUpAt = performance.now() + MAX_FREEING_MS;
     while (((await this.#parts.access.leftMb?.(this.#gpu, [user])) ?? 0) >= TRIAL_MB) {
       if (performance.now() >= giveUpAt) return false;
@@ -108,7 +109,7 @@ export class Attempt {
   }
 
   async end(): Promise<void> {
-    const last = this.#user;
+    const last = this.user;
     await this.#runtime.stop(true);
     await this.#parts.removeFiles(last.id);
     if (last.pid !== 0) await this.isFreed(last);

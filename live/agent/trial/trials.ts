@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import pLimit from 'p-limit';
 import type { NbosError } from '../../../core/errors.ts';
+import type { GpuUser } from '../gpu/access.ts';
 import { parkingDriver } from '../gpu/nvidia.ts';
 import { type ParkingTrials, type Subject, TRIAL_MB, type Verdict } from '../gpu/parking-proof.ts';
 import type { KernelCuda } from '../kernel/cuda.ts';
@@ -32,10 +33,16 @@ export class HostTrials implements ParkingTrials {
   readonly models: readonly string[];
   readonly #parts: TrialParts;
   readonly #writes = pLimit(1);
+  #attempt: Attempt | undefined;
 
   constructor(parts: TrialParts) {
     this.#parts = parts;
     this.models = parts.models;
+  }
+
+  users(): GpuUser[] {
+    const user = this.#attempt?.user;
+    return user?.pid ? [user] : [];
   }
 
   async recall(subject: Subject, model: string): Promise<Verdict | undefined> {
@@ -94,12 +101,14 @@ export class HostTrials implements ParkingTrials {
       signal,
       subject === 'stand-in' || isStandInProven,
     );
+    this.#attempt = attempt;
     const trial =
       subject === 'parking'
         ? this.#tryParking(attempt, model, signal)
         : this.#tryStandIn(attempt, model);
     const verdict = await trial.catch(untried);
     await attempt.end().catch((err) => this.#warn(err));
+    this.#attempt = undefined;
     return verdict;
   }
 

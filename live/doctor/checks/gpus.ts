@@ -86,6 +86,15 @@ export const GPU_FEATURES: Check = {
   },
 };
 
+/** The part of `GPU_FEATURES` for the quick doctor. A package update can remove the C compiler. */
+export const ASKING_FOR_ROOM: Check = {
+  ...GPU_FEATURES,
+  async run({ data, nvidia = NVIDIA_PLACES }) {
+    const { gpus } = await findGpus({ devices: [], count: undefined }, nvidia);
+    return gpus.length === 0 ? [] : [await roomTold(data, nvidia)];
+  },
+};
+
 function cureOf({ kind, gpu }: LeftOutGpu): string {
   return kind === 'mig' ? `To lend it whole: sudo nvidia-smi -i ${gpu} -mig 0` : 'Reboot.';
 }

@@ -31,6 +31,7 @@ async function host(models: string[], verdicts: Verdict[], trialMs = 2_000, trie
   const tried: number[] = [];
   const trials: ParkingTrials = {
     models,
+    users: () => [],
     recall: async (subject) =>
       subject === 'stand-in' && !triesStandIn ? { is: 'passed' } : undefined,
     forget: async () => undefined,
@@ -43,7 +44,8 @@ async function host(models: string[], verdicts: Verdict[], trialMs = 2_000, trie
   const machine = new Machine(models.map(() => 8_192));
   const guard = new DeviceGuard(models.length, machine, log, { askForRoom: 1 }, undefined, trials);
   const ann = guard.devicesOf('ann');
-  await ann.read();
+  // A host's first cell can come before its first reading of the driver.
+  if (!triesStandIn) await ann.read();
   /** Sends heartbeats for a while, and returns the state of parking. */
   const after = async (ms: number): Promise<string | undefined> => {
     for (let left = ms; left > 0; left -= Math.max(250, ms / 100)) {
@@ -57,7 +59,7 @@ async function host(models: string[], verdicts: Verdict[], trialMs = 2_000, trie
     ann.describe({ canPark: true });
     return ann.kept()!.canPark && ann.roomToSuspendMb(1) !== undefined;
   };
-  return { ann, tried, after, canPark };
+  return { ann, bob: guard.devicesOf('bob'), tried, after, canPark };
 }
 
 test('a host parks nothing until a trial has passed on each of its models', () =>
@@ -91,13 +93,25 @@ test('a failed restore repeats the trial, and a failed trial is repeated after a
     assert.is(await after(HOUR_MS), 'on');
   }));
 
-test('a shared cell starts beside a trial, which ends if an allocation fails', () =>
+test('no trial runs beside a cell: it runs before the cell, or after it', () =>
   inVirtualTime(async () => {
-    const { ann, after } = await host(['A'], [{ is: 'passed' }, { is: 'passed' }], 5_000);
+    const { ann, tried, after } = await host(['A'], [{ is: 'passed' }, { is: 'passed' }], 20_000);
     await after(250);
     ann.take(1, [0], SHARED);
     await ann.open!(1, [0]);
-    assert.is(await after(0), 'trying');
+    assert.is(await after(0), 'on');
+    ann.checkpointFailed('restored');
+    assert.is(await after(HOUR_MS), 'waiting');
+    assert.equal(tried, [0]);
+    ann.release(1);
+    assert.is(await after(25_000), 'on');
+  }));
+
+test('a trial ends if an allocation between cells fails', () =>
+  inVirtualTime(async () => {
+    const { ann, after } = await host(['A'], [{ is: 'passed' }, { is: 'passed' }], 5_000);
+    ann.bind([0]);
+    assert.is(await after(250), 'trying');
     assert.is(await ann.makeRoom({ mb: 8_000, signal: new AbortController().signal }), 'made');
     assert.is(await after(0), 'off');
     assert.is(await after(20_000), 'on');
@@ -117,18 +131,19 @@ test('on a host that always has a job, the trial runs just before one, and never
     }
   }));
 
-test("a host's first cell waits for the trial of the stand-in, and parking is tried after it", () =>
+test("a host's first cells wait for the trial of the stand-in, however slow", () =>
   inVirtualTime(async () => {
     for (const [verdict, whyNoRoom] of [
       [{ is: 'passed' }, undefined],
       [{ is: 'failed', reason: 'it crashed' }, 'it crashed'],
     ] as const) {
-      const { ann, after } = await host(['A'], [verdict, { is: 'passed' }], 20_000, true);
+      const verdicts: Verdict[] = [verdict, { is: 'passed' }];
+      const { ann, bob, tried } = await host(['A'], verdicts, 5 * 60_000, true);
       assert.is(ann.whyNoRoom(), STAND_IN_AWAITED);
-      ann.take(1, [0], SHARED);
-      await ann.open!(1, [0]);
-      assert.is(ann.whyNoRoom(), whyNoRoom);
-      assert.is(await after(25_000), 'on');
+      for (const each of [ann, bob]) each.take(1, [0], SHARED);
+      const seen = [ann, bob].map((each, at) => each.open!(1 + at, [0]).then(each.whyNoRoom));
+      assert.equal(await Promise.all(seen), [whyNoRoom, whyNoRoom]);
+      assert.equal(tried, [0, 0]);
     }
   }));
 
