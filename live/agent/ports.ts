@@ -83,6 +83,8 @@ export interface Peers {
    * contact, and when the gateway is down for all hosts.
    */
   gatewaySilentMs(): number;
+  /** The length of a silence of the gateway that has only just ended, or 0. */
+  endedSilenceMs(): number;
   /** Whether that host has heard from the gateway within the last second, by its own report. */
   hearsGateway(host: string): boolean;
 }
@@ -94,6 +96,8 @@ export interface ForwardAnswer {
   code: string;
   /** Host of the leader as far as the peer knows, or ''. */
   leader: string;
+  /** The peer's commit index when it answered. Absent before 0.9.0. */
+  committed?: number | undefined;
 }
 
 /** This host's content-addressed files, for state that is too large for a log entry. */

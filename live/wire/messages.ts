@@ -694,7 +694,14 @@ export type PeerMessage =
    */
   | { t: 'forward-large'; id: number; kernel: string }
   /** The result of forwarding log entries. `leader`: the Raft leader's host if known, else ''. */
-  | { t: 'forwarded'; id: number; ok: boolean; code: string; leader: string }
+  | {
+      t: 'forwarded';
+      id: number;
+      ok: boolean;
+      code: string;
+      leader: string;
+      committed?: number | undefined;
+    }
   /**
    * Requests fingerprints of a kernel's saved values, to verify them against the originals. Sent
    * only to agents that announce support with `describes` in their heartbeats.

@@ -94,6 +94,8 @@ export class PeerLinks implements Peers {
   readonly #describing = new OpenQuestions<string, string | undefined>();
   readonly #heartbeats: Periodic;
   #lastQuestion = 0;
+  #gatewayHeardAt = Number.NEGATIVE_INFINITY;
+  #gatewaySilence = { ms: 0, endedAt: Number.NEGATIVE_INFINITY };
   #flushing = false;
 
   private constructor(options: PeerOptions, server: LinkServer, speakers: Map<string, Claim>) {
@@ -254,6 +256,20 @@ export class PeerLinks implements Peers {
     return lives || isCutOff ? silentMs : 0;
   }
 
+  endedSilenceMs(): number {
+    this.#noteGatewayContact();
+    const { ms, endedAt } = this.#gatewaySilence;
+    return performance.now() - endedAt < RECENT_MS ? ms : 0;
+  }
+
+  /** Compares the times of messages, so that it also finds a silence in which this agent stalled. */
+  #noteGatewayContact(): void {
+    const heardAt = this.#options.gatewayHeardAt();
+    const ms = heardAt - this.#gatewayHeardAt;
+    if (ms > RECENT_MS && ms < Infinity) this.#gatewaySilence = { ms, endedAt: heardAt };
+    this.#gatewayHeardAt = heardAt;
+  }
+
   hearsGateway(host: string): boolean {
     const peer = this.#peers.get(host);
     const since = performance.now() - RECENT_MS;
@@ -326,6 +342,7 @@ export class PeerLinks implements Peers {
   }
 
   #heartbeat(): void {
+    this.#noteGatewayContact();
     const at = performance.now();
     const gatewayMs = at - this.#options.gatewayHeardAt();
     const heard = Number.isFinite(gatewayMs) ? { gatewayMs } : {};
@@ -360,8 +377,8 @@ export class PeerLinks implements Peers {
         void this.#propose(from, message, frames);
         return;
       case 'forwarded': {
-        const { id, ok, code, leader } = message;
-        this.#forwarding.take(from, id)?.resolve({ ok, code, leader });
+        const { id, ok, code, leader, committed } = message;
+        this.#forwarding.take(from, id)?.resolve({ ok, code, leader, committed });
         return;
       }
       case 'describe':

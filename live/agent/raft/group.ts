@@ -197,6 +197,27 @@ export class Group {
     return this.#proposals.propose(entries, this.#options.limits.commitMs);
   }
 
+  /**
+   * Whether this member has applied everything that was committed more than `ms` ago. Messages from
+   * the leader do not show that, because they may have been on their way for any time.
+   */
+  isCurrent(ms: number): boolean {
+    const { askedAt, index } = this.#proposals.proof;
+    return this.#applied >= index && this.#options.now() - askedAt <= ms;
+  }
+
+  /**
+   * Brings this member up to date, if necessary by committing `repeated`, an entry that the log
+   * already has and will ignore. Rejects like `propose`.
+   */
+  async catchUp(ms: number, repeated: LogEntry): Promise<void> {
+    const proposals = this.#proposals;
+    await proposals.latest;
+    if (this.#options.now() - proposals.proof.askedAt > ms) await this.propose([repeated]);
+    while (this.#applied < proposals.proof.index && !this.#stopped) await proposals.pause();
+    this.checkRunning();
+  }
+
   proposeHere(entries: readonly LogEntry[]): Promise<ForwardAnswer> {
     return this.#proposals.proposeHere(entries, this.#options.limits.forwardedMs);
   }

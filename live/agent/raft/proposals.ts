@@ -30,6 +30,12 @@ interface Waiter {
   readonly settle: (fate: Fate) => void;
 }
 
+/** Everything that was committed before the time `askedAt` lies at or before `index`. */
+interface Proof {
+  readonly askedAt: number;
+  readonly index: number;
+}
+
 /** Transient refusals, which are retried. All others are final. */
 const PASSING: ReadonlySet<string> = new Set<Refusal | 'unknown-kernel' | 'no-quorum'>([
   'not-leader',
@@ -58,6 +64,8 @@ export class Proposals {
   /** Since when proposals have been pending without a commit. Undefined if none is pending. */
   #starvingSince: number | undefined;
   #stopped: NbosError | undefined;
+  #latest: Promise<unknown> = Promise.resolve();
+  #proof: Proof = { askedAt: Number.NEGATIVE_INFINITY, index: 0 };
 
   constructor(deps: ProposalsDependencies) {
     this.#deps = deps;
@@ -67,7 +75,27 @@ export class Proposals {
    * Resolves when committed. Rejects `no-quorum` after the time limit, `entry-too-large`, and
    * `replica-stopped`; after `no-quorum` the entries may be committed still.
    */
-  async propose(entries: readonly LogEntry[], limitMs: number): Promise<void> {
+  propose(entries: readonly LogEntry[], limitMs: number): Promise<void> {
+    const committed = this.#propose(entries, limitMs);
+    this.#latest = committed.catch(() => undefined);
+    return committed;
+  }
+
+  /** Resolves when the latest call of `propose` has ended, whatever its outcome. */
+  get latest(): Promise<unknown> {
+    return this.#latest;
+  }
+
+  /** What this member's latest committed proposal has shown about the end of the log. */
+  get proof(): Proof {
+    return this.#proof;
+  }
+
+  #prove(askedAt: number, index: number): void {
+    if (askedAt >= this.#proof.askedAt) this.#proof = { askedAt, index };
+  }
+
+  async #propose(entries: readonly LogEntry[], limitMs: number): Promise<void> {
     const { now } = this.#deps;
     if (this.#calls >= MAX_CALLS) throw this.#noQuorum('too many proposals wait');
     for (const entry of entries) checkEntry(entry);
@@ -105,8 +133,12 @@ export class Proposals {
       return 'not-leader';
     }
     try {
+      const askedAt = this.#deps.now();
       const answer = await peers.forward(host, kernel, entries);
-      if (answer.ok) return undefined;
+      if (answer.ok) {
+        this.#prove(askedAt, answer.committed ?? 0);
+        return undefined;
+      }
       // The leader's replica has stopped, so forget it as leader to let an election happen sooner.
       if (answer.code === 'unknown-kernel') node.forgetLeader();
       return answer.code;
@@ -118,12 +150,14 @@ export class Proposals {
   }
 
   async #here(payloads: readonly string[], deadline: number): Promise<string | undefined> {
+    const askedAt = this.#deps.now();
     const answer = this.#deps.node.propose(payloads);
     if (!answer.ok) return answer.reason;
     const fate = this.fateOf(answer.last, answer.term, deadline);
     this.#deps.pump();
     switch (await fate) {
       case 'committed':
+        this.#prove(askedAt, answer.last);
         return undefined;
       case 'lost':
         return 'not-leader';
@@ -150,7 +184,7 @@ export class Proposals {
     this.#starvingSince ??= now();
     const reason = await this.#here(payloads, now() + limitMs);
     if (--this.#calls === 0) this.#starvingSince = undefined;
-    return { ok: reason === undefined, code: reason ?? '', leader };
+    return { ok: reason === undefined, code: reason ?? '', leader, committed: node.committed };
   }
 
   /** Resolves with the outcome of the entry at index `last` in `term`. */

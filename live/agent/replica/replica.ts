@@ -215,6 +215,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { blobs, peers, now, niced, makeRuntime, devices } = this.#options;
     const ensure = (units: readonly Unit[]) =>
       blobs.ensure(this.kernel, filesOf(units), this.#group.hosts);
+    const isOnly = (): boolean => this.#group.voterHosts.length === 1;
     const usesGpus = (): boolean =>
       devices.kept() !== undefined || this.#process.cuda.state === 'on';
     return {
@@ -230,7 +231,10 @@ export class KernelReplica implements Replica, GroupMachine {
         silentMs: () => silenceOf(this.#group.voterHosts, peers, now()),
         gatewaySilentMs: () => peers.gatewaySilentMs(),
         isStopping: () => this.#isStopping,
+        endedSilenceMs: () => (isOnly() ? peers.endedSilenceMs() : 0),
+        isCurrent: (ms) => isOnly() || this.#group.isCurrent(ms),
       },
+      catchUp: ({ start, fence }) => this.#group.catchUp(fence.pauseAfterMs, start),
       isExecutor: () => this.#isExecutor,
       saving: () => this.#backlog,
       ensure: async (units) => {
@@ -331,7 +335,8 @@ export class KernelReplica implements Replica, GroupMachine {
     const { limits, devices } = this.#options;
     if (limits.askForRoom === 0 || devices.open === undefined) return {};
     const isProven = (): boolean => devices.whyNoRoom() === undefined;
-    return { gpuRoom: { isProven, make, neighbours: () => devices.neighbours() } };
+    const { neighbours, neighboursHeldMb } = devices;
+    return { gpuRoom: { isProven, make, neighbours, neighboursHeldMb } };
   }
 
   /**

@@ -40,6 +40,8 @@ export function accept(context: Context, asked: Pick<Cell, 'start' | 'submit' | 
     suspendedMs: 0,
     isInterrupted: false,
   };
+  // The START may have been on its way for the whole silence, and the gateway have given it up.
+  state.cell.fence.check(now, context.replica.endedSilenceMs());
   if (fault === 'yield' || prefersOtherHost(context, state.cell)) conclude(context, YIELD);
 }
 
@@ -123,6 +125,7 @@ function close(context: Context, cell: Cell): void {
   if (
     to === 'count' ||
     to === 'watch' ||
+    to === 'catch-up' ||
     to === 'run' ||
     (to === 'load' && !state.lease?.allowsLoading)
   )

@@ -25,6 +25,10 @@ export interface ReplicaView {
    */
   silentMs(): number;
   gatewaySilentMs(): number;
+  /** For the only replica, a silence of the gateway that has only just ended; otherwise 0. */
+  endedSilenceMs(): number;
+  /** Whether the replica knows of everything that its log had committed `ms` ago. */
+  isCurrent(ms: number): boolean;
   /** Whether the agent is stopping, and waits for the kernel's cell to end so that it is saved. */
   isStopping(): boolean;
 }

@@ -125,7 +125,7 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
       return;
     default:
   }
-  if (task.to === 'run') begin(context, cell);
+  if (task.to === 'run') begin(context, cell, phase);
   else if (task.to === 'prepare-undo') phase.isUndoPrepared = true;
   else if (task.to === 'load' && phase.stage === 'load-gpu') enter(context, phase, 'run');
   else if (task.to === 'vacate' && context.ledger.kept()) perform(context, { to: 'verify', cell });
@@ -201,7 +201,20 @@ function replaceForOtherGpus(context: Context, cell: Cell): void {
   else conclude(context, YIELD);
 }
 
-function begin({ state, ledger, now }: Context, cell: Cell): void {
+/**
+ * Lets the cell's code begin, unless the gateway may have given the cell up: a host that returns
+ * reads the cell's START before it reads the ABORT that follows.
+ */
+function begin(context: Context, cell: Cell, phase: Preparing): void {
+  const { state, ledger, replica, now } = context;
+  if (cell.fence.paused) {
+    phase.retryAt = now + RETRY_MS;
+    return;
+  }
+  if (!replica.isCurrent(cell.fence.pauseAfterMs)) {
+    perform(context, { to: 'catch-up', cell });
+    return;
+  }
   const { generation } = state.process!;
   cell.phase = { is: 'running' };
   cell.run = { generation, at: now, notes: state.notes.splice(0), work: ledger.work() };

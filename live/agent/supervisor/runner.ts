@@ -36,6 +36,7 @@ export interface SupervisorDependencies extends ProcessDependencies {
   make(mayUsePrewarmed: boolean, events: KernelEvents): KernelRuntime;
   readonly runCommand: TaskParts['runCommand'];
   readonly prepareUndo: TaskParts['prepareUndo'];
+  readonly catchUp: TaskParts['catchUp'];
   conclude(start: StartEntry, outcome: Outcome): void;
   /** Called after each step of the state machine. Tests use it to check the invariants. */
   readonly afterStep?: ((context: Context) => void) | undefined;
@@ -147,6 +148,8 @@ export class Supervisor {
     const { cell, task } = this.state;
     if (cell?.phase.is !== 'preparing' || this.#deps.now() - cell.acceptedAt < SLOW_HANDOVER_MS)
       return '';
+    if (task?.to === 'open' && this.#deps.devices.isTryingParking())
+      return 'its host is testing its GPU driver first';
     const forRoom = this.#deps.devices.awaitsOthers() ? 'other notebooks make room on its GPU' : '';
     return (task && SLOW_TASKS[task.to]) ?? forRoom;
   }
@@ -293,8 +296,8 @@ export class Supervisor {
   }
 
   #perform(task: Task): void {
-    const { kernel, log, devices, limits, saving, runCommand, prepareUndo } = this.#deps;
-    const parts = { process: this.process, devices, limits, runCommand, prepareUndo };
+    const { kernel, log, devices, limits, saving, runCommand, prepareUndo, catchUp } = this.#deps;
+    const parts = { process: this.process, devices, limits, runCommand, prepareUndo, catchUp };
     const failed = (err: unknown): void => {
       if (task !== this.state.task) return;
       log.warn({ kernel, task: task.to, err }, 'an operation on a kernel process failed');

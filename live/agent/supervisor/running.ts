@@ -24,7 +24,8 @@ export function tickRunning(context: Context, cell: Cell): void {
   if (cell.requests.length > 0) return;
   watch(context, cell);
   if (cell.phase.is !== 'suspended' && context.ledger.awaitedMb() > 0) tickWaiting(context, cell);
-  if (cell.phase.is === 'running') cell.fence.check(now, replica.silentMs());
+  if (cell.phase.is === 'running' || cell.phase.is === 'preparing')
+    cell.fence.check(now, replica.silentMs());
   // Do not resume on a host cut off from the other replicas: the cell would be paused again.
   else if (cell.phase.is === 'suspended' && isAlone(context))
     if (replica.isStopping() || replica.silentMs() < limits.resumeAloneMs)

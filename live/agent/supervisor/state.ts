@@ -162,6 +162,8 @@ export type Task = { readonly cell?: Cell | undefined } & (
    * without pauses, and verifies a state that `%keep` has named.
    */
   | { readonly to: 'prepare-undo' }
+  /** Learns from the other replicas whether the cell has been given up meanwhile. */
+  | { readonly to: 'catch-up' }
   /** Asks how many GPUs this code needs; see `KernelCuda.needs`. */
   | { readonly to: 'count'; readonly code: string; readonly onDemand: boolean }
   /** Asks whether a cell without GPUs is blocked in a CUDA call of its parked process. */

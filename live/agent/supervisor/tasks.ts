@@ -5,7 +5,7 @@ import { type KernelCuda, NO_NEED, type ParkAnswer, UNCHECKED } from '../kernel/
 import type { CommandResult, Size, TaskResult } from './events.ts';
 import type { KernelProcess } from './kernel-process.ts';
 import type { SupervisorLimits } from './options.ts';
-import type { Task } from './state.ts';
+import type { Cell, Task } from './state.ts';
 
 /** How the replica saves the variables of its process. Each rejects on failure. */
 export interface Saving {
@@ -23,6 +23,7 @@ export interface TaskParts {
   readonly limits: SupervisorLimits;
   runCommand(command: HistoryCommand): Promise<CommandResult>;
   prepareUndo(): Promise<void>;
+  catchUp(cell: Cell): Promise<void>;
 }
 
 /**
@@ -46,6 +47,9 @@ export async function performTask(parts: TaskParts, task: Task): Promise<TaskRes
       return { is: 'commanded', result: await parts.runCommand(task.command) };
     case 'prepare-undo':
       await parts.prepareUndo();
+      break;
+    case 'catch-up':
+      await parts.catchUp(task.cell!);
       break;
     case 'count': {
       const need = await process.use(async ({ cards }) => cards?.needs(task.code, task.onDemand));

@@ -115,10 +115,10 @@ test('what is no message of a member is left out, the rest is taken', () => {
 test('proposals are forwarded and answered; silence and absence are told', async () => {
   second.answer = async (kernel, entries) => {
     assert.equal([kernel, entries], ['k1', [ABORT]]);
-    return { ok: false, code: 'not-leader', leader: 'h3' };
+    return { ok: false, code: 'not-leader', leader: 'h3', committed: 7 };
   };
   const answer = await first.links.forward('h2', 'k1', [ABORT]);
-  assert.equal(answer, { ok: false, code: 'not-leader', leader: 'h3' });
+  assert.equal(answer, { ok: false, code: 'not-leader', leader: 'h3', committed: 7 });
   second.answer = () => new Promise(() => undefined);
   assert.is(await codeOf(first.links.forward('h2', 'k1', [ABORT])), 'peer-unreachable');
   assert.is(await codeOf(first.links.forward('h9', 'k1', [ABORT])), 'peer-unreachable');

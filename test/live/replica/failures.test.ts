@@ -20,6 +20,37 @@ test('a new group leads itself within a few ticks', async () => {
   await world.close();
 });
 
+test('a host that returns does not begin a cell that was given up meanwhile', async () => {
+  for (const away of ['before its START', 'while it is prepared'] as const) {
+    const world = await started({ startMs: 4_000 });
+    const [first, , executor] = world.hosts as [Host, Host, Host];
+    const start = startOf(0, 1, nextEpoch(), executor.member);
+    if (away === 'before its START') world.partition(executor.name);
+    else executor.python!.die('signal 9');
+    const proposer = away === 'before its START' ? first : executor;
+    void proposer.replica!.propose([submitOf(0, 'x=1'), start]);
+    await world.run(200);
+    world.partition(executor.name);
+    await world.run(4_000);
+    const abort = { ...start, type: 'abort', reason: 'host-lost', message: 'lost' } as const;
+    void first.replica!.propose([abort]);
+    await world.run(3_000, () => decisionOf(world, 0) !== undefined);
+    world.heal();
+    await sound(world);
+    assert.equal(world.witness, [], away);
+    await world.close();
+  }
+});
+
+test('the only replica begins no cell until the gateway has had time to take it back', async () => {
+  const world = await started({ hosts: 1 });
+  world.endedSilenceMs = 60_000;
+  assert.is(await runCell(world, 0, 'x=1', 1, REPLICA_LIMITS.contactMs), undefined);
+  assert.equal(world.witness, []);
+  assert.ok(await world.run(5_000, () => decisionOf(world, 0)?.type === 'end'));
+  await world.close();
+});
+
 test('a kernel of one replica needs nobody', async () => {
   const world = await started({ hosts: 1 });
   assert.is((await runCell(world, 0, 'x=1;sleep 5000', 1))?.type, 'end');

@@ -154,6 +154,10 @@ export class FakePeers implements Peers {
     return this.#host.world.gatewaySilentMs;
   }
 
+  endedSilenceMs(): number {
+    return this.#host.world.endedSilenceMs;
+  }
+
   hearsGateway(host: string): boolean {
     const { world, contact } = this.#host;
     const isRecent = (contact.get(host) ?? Number.NEGATIVE_INFINITY) > world.now - 1_000;

@@ -1,12 +1,15 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { KernelLog } from '../../../live/log/kernel-log.ts';
-import { FIRST_SEED, seedCount } from '../../seeds.ts';
+import { seedCount, seedsWith } from '../../seeds.ts';
 import { sound, started } from './driver.ts';
 import { FakeGateway } from './fake-gateway.ts';
 import { GROUP_LIMITS, Host, type World } from './world.ts';
 
 const SEEDS = seedCount(25);
+const REGRESSIONS = Object.values({
+  'a host that returns begins a cell that was given up': 824_506_500,
+});
 const CELLS = 30;
 /** When a stopping agent is killed. It is early, so that faults cut some saves short. */
 const KILLED_AFTER_MS = 12_000;
@@ -194,7 +197,7 @@ function inStep(world: World): void {
     if (host.member !== 0) assert.equal(Object.fromEntries(host.python!.vars), want, host.name);
 }
 
-for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++)
+for (const seed of seedsWith(SEEDS, REGRESSIONS))
   test(`seed ${seed}: no cell is lost or run twice, and a planned stop keeps progress`, async () => {
     try {
       await storm(seed);

@@ -41,6 +41,7 @@ interface Due {
 /** Several hosts with a replica of one kernel each, in a time and a network of their own. */
 export class World {
   gatewaySilentMs = 0;
+  endedSilenceMs = 0;
   now = 0;
   readonly hosts: Host[] = [];
   readonly witness: string[] = [];
