@@ -27,14 +27,10 @@ export interface NeighbourParts {
  */
 export async function neighboursOf(parts: NeighbourParts, kernel: string): Promise<Neighbours> {
   const { gpus } = parts;
-  const leaseOf = () => gpus.leases.find((each) => each.kernel === kernel);
-  // A neighbour that counts as idle may be running by now, and may have grown since the last reading.
-  const countedIdle = [...(leaseOf()?.shown?.idleKeepsMb.keys() ?? [])];
-  if (countedIdle.some((other) => gpus.isLeasing(other))) await parts.read();
   const gpu = await settledGpuOf(parts, kernel);
   if (gpu === undefined) return NONE;
 
-  const lease = leaseOf();
+  const lease = gpus.leases.find((each) => each.kernel === kernel);
   const earlier = lease?.shown;
   const shown =
     earlier && !earlier.isOutdated
@@ -91,7 +87,7 @@ function sortNeighbours(
  * driver already reports part of that memory as free, so it would be counted twice.
  */
 async function settledGpuOf(
-  { gpus, meter }: NeighbourParts,
+  { gpus, meter, read }: NeighbourParts,
   kernel: string,
 ): Promise<number | undefined> {
   const isLeaving = (other: string): boolean =>
@@ -100,6 +96,8 @@ async function settledGpuOf(
   const gpuOf = (): number | undefined => sharedGpuOf(gpus, meter, kernel);
   while (gpus.residentsOn(gpuOf() ?? -1).some(isLeaving) && performance.now() < giveUpAt)
     await sleep(POLL_MS);
+  // A running neighbour may have grown since the last reading.
+  if (gpus.leasing(gpuOf() ?? -1).some((other) => other !== kernel)) await read();
   return gpuOf();
 }
 
