@@ -64,8 +64,10 @@ export class Recovery {
   readonly #kept = new Map<string, Kept[]>();
   /** ids of unknown kernels for which a report was requested */
   readonly #askedFor = new Set<string>();
-  /** Listed kernels that nobody has reported, by id, with the hosts that may still have a log. */
-  readonly #sought = new Map<string, { hosts: Set<string>; stored: StoredKernel }>();
+  /** Listed kernels that nobody has reported, by id, with their listed hosts. */
+  readonly #sought = new Map<string, { hosts: readonly string[]; stored: StoredKernel }>();
+  /** By host that has reported: the kernels whose log it cannot read, if its agent says so. */
+  readonly #unreadLogs = new Map<string, readonly string[] | undefined>();
   #tracking: Periodic | undefined;
   #done = false;
   #timer: NodeJS.Timeout | undefined;
@@ -109,6 +111,7 @@ export class Recovery {
   /** Handles a host's report. After recovery, ignores a host until the scheduler uses it. */
   reported(host: LiveHost, hello: AgentHello): void {
     this.#options.pools.reported(host.id, hello.pooled);
+    if (!this.#done || host.number !== -1) this.#unreadLogs.set(host.id, hello.unreadLogs);
     if (!this.#done) this.#take(host, hello);
     else if (host.number !== -1) this.#late(host.id, hello);
   }
@@ -174,8 +177,8 @@ export class Recovery {
       if (!isKnown && !isOver) this.#adopt(new Map([[host, report]]), true);
     }
     for (const [hosts, stored] of homes.spreadKernels())
-      this.#sought.set(stored.meta.kernel, { hosts: new Set(hosts), stored });
-    for (const [host, hello] of this.#early) this.#takeAbsent(host, hello, true);
+      this.#sought.set(stored.meta.kernel, { hosts, stored });
+    this.#seekUnreported();
     this.#tracking = new Periodic(TRACK_HOMES_MS, () => homes.track(table)).unref();
   }
 
@@ -236,6 +239,7 @@ export class Recovery {
     const { table, lifecycle, reconciler, delivery } = this.#options;
     for (const report of hello.kernels) {
       if (this.#isDiscarded(host, report)) continue;
+      this.#dropIfLost(report.kernel);
       const kernel = table.get(report.kernel);
       if (kernel === undefined) {
         const isFirst = !this.#awaited.has(report.kernel);
@@ -260,27 +264,42 @@ export class Recovery {
       delivery.catchUp(kernel, host, report);
       lifecycle.step(kernel, { kind: 'reconciled' });
     }
-    this.#takeAbsent(host, hello, false);
+    const named = new Set(hello.kernels.map(({ kernel }) => kernel));
+    for (const kernel of table)
+      for (const replica of [...kernel.members.values()])
+        if (replica.host === host && !named.has(kernel.id))
+          lifecycle.step(kernel, { kind: 'missing', replica });
+    this.#seekUnreported();
   }
 
-  /** Handles the kernels that a host should have, and that its report lacks. */
-  #takeAbsent(host: string, { kernels, unreadLogs }: AgentHello, isEarly: boolean): void {
-    const { table, lifecycle } = this.#options;
-    const named = new Set(kernels.map(({ kernel }) => kernel));
-    const lacksLog = (id: string): boolean => !named.has(id) && unreadLogs?.includes(id) === false;
-    for (const kernel of table) {
-      // The adoption of a reported kernel has dealt with the early reports.
-      if (named.has(kernel.id) || (isEarly && !kernel.life.isUnreported)) continue;
-      for (const replica of [...kernel.members.values()])
-        if (replica.host === host)
-          lifecycle.step(kernel, { kind: 'missing', replica, hasNoLog: lacksLog(kernel.id) });
-    }
+  /** Handles the listed kernels whose hosts have reported without them. */
+  #seekUnreported(): void {
+    const { table, lifecycle, expected } = this.#options;
+    const lacksLog = (host: string, id: string): boolean =>
+      this.#unreadLogs.get(host)?.includes(id) === false;
+    // The list may be older than a kernel's last move, so any host may have its log.
+    const areAllHeard = expected.every((host) => this.#unreadLogs.has(host));
+    for (const kernel of table)
+      for (const replica of kernel.life.isUnreported ? [...kernel.members.values()] : []) {
+        if (kernel.moving || !this.#unreadLogs.has(replica.host)) continue;
+        const hasNoLog = areAllHeard && lacksLog(replica.host, kernel.id);
+        lifecycle.step(kernel, { kind: 'missing', replica, hasNoLog });
+      }
     for (const [id, { hosts, stored }] of this.#sought) {
-      if (lacksLog(id)) hosts.delete(host);
       const isKnown = table.get(id) !== undefined || this.#awaited.has(id) || table.wasRemoved(id);
-      if (isKnown || hosts.size === 0) this.#sought.delete(id);
-      if (!isKnown && hosts.size === 0) this.#addLost(stored);
+      const isLost = !isKnown && hosts.every((host) => lacksLog(host, id));
+      if (isKnown || isLost) this.#sought.delete(id);
+      if (isLost) this.#addLost(stored);
     }
+  }
+
+  /** Drops a kernel of `#addLost` that is not being restored yet, since a host has its log. */
+  #dropIfLost(id: string): void {
+    const { table, loop } = this.#options;
+    const kernel = table.get(id);
+    if (!kernel?.life.isUnreported || kernel.hasOneLog || kernel.moving) return;
+    loop.post({ kind: 'session-closed', session: kernel.session });
+    table.drop(kernel);
   }
 
   /** Adds a kernel whose hosts have all lost its log. Its next cell restores it from the store. */

@@ -164,6 +164,20 @@ for (const [which, hosts, options] of EMPTY_HOSTS)
       assert.equal([...log().units.keys()], ['a', 'b']);
     });
 
+test('a new gateway does not replace a log that its host cannot read for now', async () => {
+  const { agents, id, replaceGateway } = await site(1, true);
+  await pause(LONG_MS);
+  agents.save(id);
+  kit.controlPlane.close();
+  agents.groups.get(id)!.members.clear();
+  agents.unreadLogs.push(id);
+  await replaceGateway();
+  await pause(LONG_MS);
+  const again = new Client('s').attach(kit.controlPlane, id);
+  const cell = again.run('set b', IN_NOTEBOOK);
+  assert.match(JSON.stringify(await again.reply(cell, 'display_data')), '--from store');
+});
+
 test('a new gateway keeps a kernel whose host is empty and that no store has', async () => {
   const { agents, id, kernel, host, log, replaceGateway } = await site(1, false);
   await pause(LONG_MS);

@@ -47,6 +47,8 @@ const FENCE_MARGIN_MS = 500;
  * MS` takes that long. `runs` counts how often each cell's code ran.
  */
 export class FakeAgents {
+  /** kernels whose log every host says that it has and cannot read */
+  readonly unreadLogs: string[] = [];
   /** These agents as the gateway sees them. Tests may replace `request` and answer anything. */
   readonly links = this as Agents;
   readonly hosts: readonly string[];
@@ -365,7 +367,7 @@ export class FakeAgents {
       describesSetup: !this.isOld,
       hasSimulatedGpus: this.#realGpus === undefined,
       ...this.#gpuReport(host),
-      ...(!this.isOld && { unreadLogs: [] }),
+      ...(!this.isOld && { unreadLogs: this.unreadLogs }),
       pooled: [...this.pooled.get(host)!],
     };
   }

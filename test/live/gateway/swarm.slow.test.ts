@@ -61,6 +61,7 @@ const NEW_SITE_REGRESSIONS = Object.values({
   "a START commits for a dead host, in one batch with its cell's next START": [236_370_611],
 }).flat();
 const GROWTH_REGRESSIONS = Object.values({
+  'the list of hosts is older than a move, and the new host reports last': 1_200_074,
   'a kernel keeps both copies of a move that its gateway did not finish': 432_859_333,
   "a new gateway releases a silent machine with a kernel's only copy": [824_063_769, 728_245_201],
   'a rejected cell waits for a log whose machine was rented again, empty': 215_997_182,
