@@ -287,7 +287,7 @@ export class Recovery {
       }
     for (const [id, { hosts, stored }] of this.#sought) {
       const isKnown = table.get(id) !== undefined || this.#awaited.has(id) || table.wasRemoved(id);
-      const isLost = !isKnown && hosts.every((host) => lacksLog(host, id));
+      const isLost = !isKnown && areAllHeard && hosts.every((host) => lacksLog(host, id));
       if (isKnown || isLost) this.#sought.delete(id);
       if (isLost) this.#addLost(stored);
     }
@@ -295,9 +295,13 @@ export class Recovery {
 
   /** Drops a kernel of `#addLost` that is not being restored yet, since a host has its log. */
   #dropIfLost(id: string): void {
-    const { table, loop } = this.#options;
+    const { table, loop, delivery } = this.#options;
     const kernel = table.get(id);
-    if (!kernel?.life.isUnreported || kernel.hasOneLog || kernel.moving) return;
+    if (!kernel?.life.isUnreported || kernel.hasOneLog || kernel.moving || kernel.isNeeded) return;
+    for (const link of [...kernel.audience.links]) {
+      link.client.close(1001, 'the kernel was found on a host: connect again');
+      delivery.detach(kernel, link);
+    }
     loop.post({ kind: 'session-closed', session: kernel.session });
     table.drop(kernel);
   }

@@ -166,8 +166,8 @@ for (const [which, hosts, options] of EMPTY_HOSTS)
 
 test('a new gateway does not replace a log that its host cannot read for now', async () => {
   const { agents, id, replaceGateway } = await site(1, true);
-  await pause(LONG_MS);
   agents.save(id);
+  await pause(LONG_MS);
   kit.controlPlane.close();
   agents.groups.get(id)!.members.clear();
   agents.unreadLogs.push(id);
