@@ -38,6 +38,7 @@ export { recallHost } from './host-files.ts';
 export {
   inheritedEnvironment,
   isReserved,
+  ownVariables,
   withheldVariables,
 } from './kernel/environment/environment.ts';
 export { findKernelSpecs, type InstalledSpecs } from './kernel/environment/kernelspecs.ts';

@@ -77,7 +77,8 @@ export async function backupOf(data: string, state: Backup['state']): Promise<Ba
 export function jobsForRestore(text: string): { text: string; held: number } {
   const list = JOBS.safeParse(parsed(text)).data;
   const open = list?.jobs.filter((job) => !job['end'] || job['isUnfinished']) ?? [];
-  for (const job of open) Object.assign(job, { isHeld: true, sealedEnv: undefined });
+  for (const job of open)
+    Object.assign(job, { isHeld: true, sealedEnv: undefined, sealedShellEnv: undefined });
   return { text: open.length === 0 ? text : `${JSON.stringify(list)}\n`, held: open.length };
 }
 

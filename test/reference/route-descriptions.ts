@@ -250,6 +250,9 @@ const USERS: Descriptions = {
     returns: 'UserUsage',
     body: usage.CHANGE,
   },
+  'GET /nbos/machine': {
+    summary: "An `id` of the gateway's machine, by which `nbos run` knows that it runs there",
+  },
   'GET /nbos/jobs': { summary: 'List jobs', returns: 'JobStatus[]' },
   'POST /nbos/jobs': {
     summary:

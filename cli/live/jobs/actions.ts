@@ -19,7 +19,7 @@ import {
   wordsOf,
 } from '../../arguments.ts';
 import { attach, isInBackground, reportEnd, terminalSize } from './attach.ts';
-import { chooseEnvironment } from './environment.ts';
+import { chooseEnvironment, shellEnvFor } from './environment.ts';
 import { memoryMbOf, parametersOf, variablesOf } from './flags.ts';
 import { RemoteJob } from './remote-job.ts';
 import { jobsText, jobText } from './table.ts';
@@ -148,6 +148,7 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
     timeMs: numberOf(given, 'time'),
     name: textOf(given, 'name'),
     env: variablesOf(given),
+    shellEnv: request.kind === 'shell' ? undefined : await shellEnvFor(client),
     environment: environment.name,
     cwd,
   };

@@ -2,7 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { HttpFailure } from '../../../live/client/failures.ts';
 import type { JobRequest } from '../../../live/gateway/index.ts';
+import { shellVariables } from '../../../live/grants/shell-variables.ts';
+import { machineId } from '../../../live/wire/machine-id.ts';
 
 const PROBE_MS = 30_000;
 
@@ -35,6 +38,17 @@ export async function chooseEnvironment(
     ? 'Choose one with --environment.'
     : `If the hosts have it, run ${join(active, 'bin/python')} by its path. A .venv with ipykernel in or above the job's directory is used by itself.`;
   return { note: `this job runs in the site's Python, and not in ${what}. ${advice}` };
+}
+
+/** This shell's variables for a job. They never leave this machine for a gateway elsewhere. */
+export async function shellEnvFor(
+  client: Pick<AdminClient, 'json'>,
+): Promise<Record<string, string> | undefined> {
+  const gateway = await client.json<{ id: string }>('/nbos/machine').catch((error: unknown) => {
+    // A gateway of 0.8.0 has no such route, and takes no variables of a shell.
+    if (!(error instanceof HttpFailure) || error.httpStatus !== 404) throw error;
+  });
+  return gateway?.id === machineId() ? shellVariables(process.env) : undefined;
 }
 
 /** The kernelspec that a notebook names; '' for the usual ones. */

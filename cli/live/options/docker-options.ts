@@ -113,6 +113,8 @@ export interface ContainerInputs {
   hidden: readonly string[];
   /** names of the environment variables that kernels inherit from the agent (--kernel-env) */
   kernelEnv: readonly string[];
+  /** names of further variables, which only the kernels of the agent's own user inherit */
+  own?: readonly string[];
   /** timeouts and other limits that the operator set, by option name */
   limits: GivenLimits;
   log: Logger;
@@ -141,6 +143,7 @@ export async function containersOf(place: ContainerInputs): Promise<RuntimeFacto
     log,
     data: folder,
     named: place.kernelEnv,
+    own: place.own ?? [],
     system: createHash('sha256').update(gateway).digest('hex').slice(0, 12),
     limits: { cpus, memoryMb, pids, shmMb },
     quotaBytes: 0,

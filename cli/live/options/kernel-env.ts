@@ -1,7 +1,8 @@
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
-import { isReserved, withheldVariables } from '../../../live/agent/index.ts';
+import { isReserved, ownVariables, withheldVariables } from '../../../live/agent/index.ts';
 import type { Settings } from '../settings/settings.ts';
+import type { ClusterFile } from './cluster-file.ts';
 
 const NAME = /^[A-Za-z_]\w*$/;
 
@@ -28,14 +29,42 @@ export function describedKernelEnv(given: Settings): string[] | undefined {
   );
 }
 
+/** The variables that hold the credentials of a store, by the scheme of its URL. */
+const OF_STORES: readonly [RegExp, RegExp][] = [
+  [/^s3:/i, /^AWS_/],
+  [/^rediss?:/i, /^REDIS(CLI_AUTH|_PASSWORD|_USERNAME)$/],
+  [/^s?webhdfs:/i, /^HADOOP_/],
+];
+
+/**
+ * The names of the variables that the kernels of the user who has started this system inherit: all
+ * but NotebookOS's own secrets. None where kernels run under Unix accounts.
+ */
+export function ownKernelEnv(
+  { store, grants, docker, elastic }: Pick<ClusterFile, 'store' | 'grants' | 'docker' | 'elastic'>,
+  outer = process.env,
+): string[] {
+  if (grants?.accounts !== undefined) return [];
+  const secrets = OF_STORES.filter(([scheme]) => scheme.test(store)).map(([, names]) => names);
+  // These may rent machines.
+  if (elastic?.command) secrets.push(/^AWS_/);
+  const names = ownVariables(outer, docker !== undefined);
+  return names.filter((name) => !secrets.some((secret) => secret.test(name)));
+}
+
 /**
  * Logs each environment variable that kernels on this host will lack, either because --kernel-env
  * names a variable that is not set, or because the variable holds a password.
  */
-export function checkKernelEnv(named: readonly string[], log: Logger, outer = process.env): void {
+export function checkKernelEnv(
+  named: readonly string[],
+  log: Logger,
+  own: readonly string[] = [],
+): void {
+  const outer = process.env;
   // Log as errors: warnings do not reach the terminal.
   for (const name of named.filter((each) => outer[each] === undefined))
     log.error(`--kernel-env: ${name} is not set on this host, so its kernels do not have it`);
-  for (const name of withheldVariables(outer).filter((each) => !named.includes(each)))
+  for (const name of withheldVariables(outer).filter((each) => ![...named, ...own].includes(each)))
     log.error(`${name} holds a password, so kernels do not get it: --kernel-env ${name} gives it`);
 }

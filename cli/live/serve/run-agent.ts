@@ -23,7 +23,7 @@ import type { Nearby } from '../../../live/wire/nearby.ts';
 import type { ClusterFile } from '../options/cluster-file.ts';
 import { containersOf } from '../options/docker-options.ts';
 import { gpusOf } from '../options/gpu-options.ts';
-import { checkKernelEnv } from '../options/kernel-env.ts';
+import { checkKernelEnv, ownKernelEnv } from '../options/kernel-env.ts';
 import { ownFolders } from '../options/own-folders.ts';
 import { runtimeFolder } from '../options/runtime-folder.ts';
 import { kernelStoreOf } from '../options/system-options.ts';
@@ -91,9 +91,10 @@ function runtimesOf(
 ): Promise<RuntimeFactory> {
   const { cluster, data, host, log } = place;
   const { docker, workspace, limits, kernelEnv } = cluster;
-  checkKernelEnv(kernelEnv, log);
+  const own = ownKernelEnv(cluster);
+  checkKernelEnv(kernelEnv, log, own);
   const folder = join(data, 'hosts', host.id);
-  if (docker === undefined) return processesOf(cluster, folder, log);
+  if (docker === undefined) return processesOf(cluster, folder, log, own);
   const hidden = ownFolders(data, cluster.store);
   return containersOf({
     docker,
@@ -104,6 +105,7 @@ function runtimesOf(
     folder,
     hidden,
     kernelEnv,
+    own,
     limits,
     log,
   });
@@ -111,12 +113,14 @@ function runtimesOf(
 
 /**
  * Creates the factory that runs kernels as plain processes. `folder` is the host's data folder.
+ * `own` is the result of `ownKernelEnv`.
  * @throws NbosError python-missing, file-not-found
  */
 export async function processesOf(
   cluster: Pick<ClusterFile, 'workspace' | 'python' | 'kernelEnv' | 'limits' | 'grants'>,
   folder: string,
   log: Logger,
+  own: readonly string[] = [],
 ): Promise<KernelFactory> {
   const { workspace } = cluster;
   workspaceFolder(workspace);
@@ -126,6 +130,7 @@ export async function processesOf(
   const host = {
     outer: process.env,
     named: cluster.kernelEnv,
+    own,
     workspace,
     userSite: python.userSite,
     python: python.path,

@@ -8,6 +8,7 @@ import type { GpuAccess, GpuCreation } from '../gpu/access.ts';
 import { cdiDevices } from '../gpu/cdi.ts';
 import { died } from '../kernel/bare-kernel.ts';
 import { kernelsFolder } from '../kernel/connection/connection-file.ts';
+import { namedFor } from '../kernel/environment/environment.ts';
 import type { KernelLimits } from '../kernel/limits.ts';
 import type { KernelPlace, Launch, LaunchOptions, Log, ProcessOptions } from '../kernel/place.ts';
 import { KernelFactory } from '../kernel/processes.ts';
@@ -62,6 +63,8 @@ export interface ContainerHost extends SharedWorkspace {
   network: string;
   /** Environment variables of the agent that the operator passes to kernels. */
   named?: readonly string[];
+  /** Further variables, which only the kernels of the agent's own user get. */
+  own?: readonly string[];
   limits: ContainerLimits;
   /** Overrides of the default kernel and engine limits. */
   waits?: Partial<KernelLimits & EngineLimits>;
@@ -174,14 +177,14 @@ class ContainerPlace implements KernelPlace {
       image === undefined
         ? this.#parts.searched
         : searchedIn(await imageOf(engine, image, host.log));
-    const { workspace, workspaceMount, named = [] } = host;
+    const { workspace, workspaceMount } = host;
     const isHere = workspaceMount === '';
     const inside = {
       workspace,
       isHere,
       searched,
       outer: process.env,
-      named,
+      named: namedFor(host, options),
       uid: this.#parts.owner.uid,
     };
     return launchInside(inside, options, engine.limits.mountCheckMs);

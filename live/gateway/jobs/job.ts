@@ -4,6 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { jobKernelName } from '../../api/job-name.ts';
 import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
+import { isLoopbackProxy } from '../../grants/shell-variables.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
@@ -194,8 +195,8 @@ export class Job {
     if (isUnstored && this.record.end !== undefined)
       return { cause: 'not-stored', detail: 'ended. Its result waits' };
     if (isHeld(machine)) {
-      const lost = this.#parts.variables.open(this.record) ? [] : this.record.envNames!;
-      return { cause: 'held', detail: lost.join(', ') };
+      const lost = this.record.envNames?.join(', ') ?? "its shell's";
+      return { cause: 'held', detail: this.#parts.variables.open(this.record) ? '' : lost };
     }
     if (this.#rentingNotice !== '') return { cause: 'host', detail: this.#rentingNotice };
     if (machine.wait !== undefined && machine.wait.cause !== 'scheduler') return machine.wait;
@@ -330,7 +331,7 @@ export class Job {
     if (this.#parts.variables.open(this.record) !== undefined) return;
     throw new NbosError(
       'change-refused',
-      `job ${this.record.id} has lost its values of --env, which outlast neither a restore nor a new gateway key`,
+      `job ${this.record.id} has lost its environment variables, which outlast neither a restore nor a new gateway key`,
       'Cancel it, and submit it again.',
     );
   }
@@ -357,12 +358,16 @@ export class Job {
   /** Variables travel with the order, because the cell itself is written to the host's disk. */
   #orderStart(): void {
     const { controlPlane, variables } = this.#parts;
-    const env = variables.open(this.record);
-    const machine = machineOf(controlPlane.hosts.get(this.record.host));
-    if (env === undefined || machine === undefined) return;
+    const opened = variables.open(this.record);
+    const host = controlPlane.hosts.get(this.record.host);
+    const machine = machineOf(host);
+    if (opened === undefined || machine === undefined) return;
+    const { env, shellEnv } = opened;
+    for (const [name, value] of Object.entries(shellEnv))
+      if (host?.hello?.hasContainers && isLoopbackProxy(name, value)) delete shellEnv[name];
     const { cpus, memoryMb } = requestOn(machine, this.record);
     const threads = this.record.cpus && Math.ceil(cpus);
-    this.#control({ start: { env, threads, memoryMb, hostMb: machine.memoryMb } });
+    this.#control({ start: { env, shellEnv, threads, memoryMb, hostMb: machine.memoryMb } });
   }
 
   #leaveKernel(id: string, isAtOnce: boolean): void {

@@ -150,12 +150,12 @@ export class Jobs {
     let id: string;
     do id = randomBytes(4).toString('hex');
     while (this.#jobs.has(id));
-    const { env: values, ...fields } = request;
+    const { env: values, shellEnv, ...fields } = request;
     if (fields.kind === 'notebook')
       fields.command = fields.command.with(1, fields.command[1]!.replaceAll('{id}', id));
     const record: JobRecord = {
       ...fields,
-      ...this.#parts.variables.close(id, values),
+      ...this.#parts.variables.close(id, { env: values, shellEnv }),
       id,
       user,
       environment,

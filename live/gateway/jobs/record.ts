@@ -5,6 +5,7 @@ import { RESERVED_VARIABLES, VARIABLE_NAME } from '../../grants/grant.ts';
 import { GPU_TYPE } from '../kernels/request.ts';
 
 const COMMAND_CHARS = 16_384;
+const MAX_SHELL_ENV_CHARS = 131_072;
 const TEXT = z.string().refine((text) => !text.includes('\0'), 'has a NUL');
 const CELLS = z.int().min(0).max(65_535);
 export const SIZE = z.object({ rows: CELLS, columns: CELLS });
@@ -63,7 +64,17 @@ const FIELDS = z.strictObject({
   terminal: SIZE.extend({ name: TEXT.max(64) }).optional(),
 });
 
-export const JOB_REQUEST = FIELDS.extend({ env: ENV.optional() })
+export const JOB_REQUEST = FIELDS.extend({
+  env: ENV.optional(),
+  /** the environment of the submitting shell; neither its names nor its values are ever shown */
+  shellEnv: z
+    .record(z.string(), TEXT)
+    .refine(
+      (all) => JSON.stringify(all).length <= MAX_SHELL_ENV_CHARS,
+      `has more than ${MAX_SHELL_ENV_CHARS} characters: unset the largest variables`,
+    )
+    .optional(),
+})
   .refine(
     ({ kind, parameters }) => !parameters || kind === 'notebook',
     'only a notebook has parameters',
@@ -100,6 +111,9 @@ const RECORD = z.object({
   envNames: z.array(z.string()).optional(),
   /** the encrypted values of `envNames`, until the job ends */
   sealedEnv: z.string().optional(),
+  hasShellEnv: z.literal(true).optional(),
+  /** the encrypted environment of the submitting shell, until the job ends */
+  sealedShellEnv: z.string().optional(),
   /** the job comes from a backup, and no attempt begins until its owner releases it */
   isHeld: z.literal(true).optional(),
   restarts: z.int(),

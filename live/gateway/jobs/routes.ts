@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { INPUT_BYTES, type JobLogPage } from '../../api/job-types.ts';
+import { machineId } from '../../wire/machine-id.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';
@@ -36,6 +37,11 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
     },
   });
   return [
+    {
+      method: 'GET',
+      path: '/nbos/machine',
+      handle: (context) => context.json({ id: machineId() }),
+    },
     {
       method: 'GET',
       path: '/nbos/jobs',

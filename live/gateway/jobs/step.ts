@@ -304,6 +304,7 @@ function end(
   if (record.closedFor) record.end.reason = CLOSINGS[record.closedFor];
   if (!mayBeRunning(job)) record.startedAt = undefined;
   record.sealedEnv = undefined;
+  record.sealedShellEnv = undefined;
   job.phase = { is: 'ending' };
   effects.push({ kind: 'store' }, { kind: 'leave-kernel', kernel: record.kernel, isAtOnce });
 }

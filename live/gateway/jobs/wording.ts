@@ -6,7 +6,7 @@ const WAITS: Record<WaitCause, (detail: string) => string> = {
   held: (lost) =>
     'held, because it comes from a backup and may have run since. ' +
     (lost
-      ? `Backups lack the values of --env (${lost}), so cancel it and submit it again.`
+      ? `Backups lack the values of its environment variables (${lost}), so cancel it and submit it again.`
       : 'Use nbos release or nbos cancel.'),
   'switched-off': () => 'waiting, because the operator has switched jobs off.',
   'earlier-jobs': () => 'waiting behind your earlier jobs.',

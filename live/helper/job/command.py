@@ -11,6 +11,7 @@ import fcntl
 import json
 import os
 import pwd
+import re
 import select
 import shutil
 import signal
@@ -34,10 +35,34 @@ ORDER_S = 60
 THREAD_VARIABLES = ('OMP_NUM_THREADS', 'MKL_NUM_THREADS', 'OPENBLAS_NUM_THREADS')
 # ipykernel sets these for the output area of a notebook.
 NOTEBOOK_VARIABLES = ('TERM', 'CLICOLOR', 'CLICOLOR_FORCE', 'FORCE_COLOR', 'PAGER', 'GIT_PAGER')
+# The job's own account, Python environment and GPUs decide these, and not the submitting shell.
+OWN_VARIABLES = re.compile('HOME|USER|LOGNAME|VIRTUAL_ENV|PYTHON(HOME|USERBASE)|CONDA_PREFIX'
+                           '|XDG_RUNTIME_DIR|CUDA_DEVICE_ORDER|NVIDIA_.*|TMUX.*')
+# Places of a machine's caches, certificates and tools, which a container or another host may lack.
+PLACE_VARIABLES = re.compile('TMPDIR|SHELL|PIP_(CERT|CONFIG_FILE)|(XDG|SSL|JUPYTER)_.*|.*_CA_BUNDLE'
+                             '|(HF|TORCH|KERAS|CUDA|JAVA|R)_HOME|(HF_.*|TRANSFORMERS)_CACHE')
+
+
+def inherited(shell: dict[str, str], own: dict[str, str]) -> dict[str, str]:
+    """What a job with the variables `own` takes from the shell that has submitted it."""
+    def is_elsewhere(path: str) -> bool:
+        return (os.path.isabs(path) and ':' not in path and not os.path.exists(path)
+                and not os.access(os.path.dirname(path), os.W_OK))
+
+    env = {name: value for name, value in shell.items()
+           if name not in NOTEBOOK_VARIABLES and not OWN_VARIABLES.fullmatch(name)
+           and not (PLACE_VARIABLES.fullmatch(name) and is_elsewhere(value))}
+    # The job's own programs come first, so that `python` is that of its environment.
+    for name, first, second in [('PATH', own, env), ('PYTHONPATH', env, own),
+                                ('LD_LIBRARY_PATH', env, own)]:
+        if env.get(name) and own.get(name):
+            env[name] = ':'.join(dict.fromkeys(f'{first[name]}:{second[name]}'.split(':')))
+    return env
 
 
 def environment_of(job: dict, order: dict) -> dict:
     env = {name: value for name, value in os.environ.items() if name not in NOTEBOOK_VARIABLES}
+    env.update(inherited(order.get('shellEnv', {}), env))
     if 'inline' in env.get('MPLBACKEND', ''):
         del env['MPLBACKEND']
     if order.get('threads'):

@@ -1,5 +1,6 @@
 // time-limit: 600 s
-import { spawn } from 'node:child_process';
+
+import { spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
@@ -15,6 +16,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { shellEnvFor } from '../../../cli/live/jobs/environment.ts';
 import { machineSize } from '../../../live/agent/gpu/memory-limit.ts';
 import type { JobStatus } from '../../../live/api/job-types.ts';
 import { testWithPart } from '../../skip.ts';
@@ -141,6 +143,30 @@ test('parameters follow the tagged cell, in a copy of the notebook', async () =>
   const copy = JSON.parse(readFileSync(/Wrote (.*)/.exec(stderr)![1]!, 'utf8'));
   assert.equal(copy.metadata.papermill.parameters, { lr: -1, tag: '007' });
   assert.is(readFileSync(join(folder, 'sweep.ipynb'), 'utf8'), text);
+});
+
+test("a job inherits its shell's variables, which are neither shown nor stored readably", async () => {
+  const shell = [
+    'env',
+    'LAB_SEED=hush-4711',
+    'LAB_BOTH=shell',
+    'CUDA_VISIBLE_DEVICES=7',
+    'HOME=/x',
+  ];
+  const script =
+    'echo "$(echo $LAB_SEED | cut -c6-) $LAB_BOTH $NBOS_TOKEN."; env | grep -c "DEVICES=7$\\|=/x$"; sleep 600';
+  const words = 'run --name seed --env LAB_BOTH=flag -- sh -c'.split(' ');
+  const run = nbos([...words, script], shell);
+  await run.prints('4711 flag .\n0\n');
+  assert.not.match(JSON.stringify(await system.json('/nbos/jobs')), 'hush');
+  assert.is(spawnSync('grep', ['-rlD', 'skip', 'hush-4711', system.data]).status, 1);
+  await nbos(['cancel', 'seed']).ended;
+  await run.ended;
+});
+
+test('a shell sends no variables to a gateway on another machine', async () => {
+  const json = async <T>(): Promise<T> => ({ id: 'another' }) as T;
+  assert.is(await shellEnvFor({ json }), undefined);
 });
 
 test('a job gets variables and threads, and is cancelled by name or by its time limit', async () => {

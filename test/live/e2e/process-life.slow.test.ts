@@ -6,6 +6,7 @@ import * as assert from 'uvu/assert';
 import { statusText } from '../../../cli/live/inspect/status-text.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
+import { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
 import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
@@ -39,7 +40,7 @@ test.before(async () => {
   Object.assign(process.env, { LAB_NAMED: 'a', LAB_UNNAMED: 'b', HF_HUB_OFFLINE: '1' });
   const options = [`applyMs=${APPLY_MS}`, 'prewarmPool=none'].flatMap((each) => ['--set', each]);
   const place = ['--hosts', '1', '--workspace', workspace, '--kernel-env', 'LAB_NAMED'];
-  system = await System.up([...place, ...options, ...LONG_HOST_TIMEOUT]);
+  system = await System.up([...place, '--trust-users', ...options, ...LONG_HOST_TIMEOUT]);
 });
 
 test.after(async () => {
@@ -96,11 +97,24 @@ testWithPart(test, missingKernel, 'exit() ends the state, and writes open files'
   await system.until('the open file is written', isWritten);
 });
 
-testWithPart(test, missingKernel, 'kernels get the named and the usual variables', async () => {
-  const { client } = await system.notebook();
-  const names = "'LAB_NAMED', 'LAB_UNNAMED', 'HF_HUB_OFFLINE'";
-  const { text } = await client.run(`import os\nprint(*map(os.getenv, (${names})))`);
-  assert.is(text, 'a None 1\n');
-});
+testWithPart(
+  test,
+  missingKernel,
+  "one's own kernels get all variables but secrets, and those of others the usual",
+  async () => {
+    const { client } = await system.notebook();
+    const names = "'LAB_NAMED', 'LAB_UNNAMED', 'HF_HUB_OFFLINE', 'NBOS_TOKEN'";
+    const code = `import os\nprint(*map(os.getenv, (${names})))`;
+    assert.is((await client.run(code)).text, 'a b 1 None\n');
+    const post = { method: 'POST', body: '{"name": "bob"}' };
+    const { token } = await system.json<{ token: string }>('/nbos/tokens', post);
+    const headers = { authorization: `token ${token}` };
+    const made = await fetch(`${system.url}/api/kernels`, { ...post, body: '{}', headers });
+    const { id } = (await made.json()) as { id: string };
+    const other = await NotebookClient.open(system.url, token, id, {});
+    const { text } = await other.run(code).finally(() => other.close(true));
+    assert.is(text, 'a None 1 None\n');
+  },
+);
 
 test.run();

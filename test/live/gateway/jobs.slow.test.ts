@@ -324,7 +324,7 @@ test('a restore holds waiting jobs, and finds one that has begun since the backu
   await started(running);
   kit.agents.end(running.record.kernel);
   for (const job of [done, waiting, withEnv]) await waits(job, 'held');
-  assert.throws(() => withEnv.release(), /values of --env/);
+  assert.throws(() => withEnv.release(), /lost its environment variables/);
   assert.is(runs(), 2);
   waiting.release();
   await ended(waiting);

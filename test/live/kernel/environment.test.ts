@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { describedKernelEnv } from '../../../cli/live/options/kernel-env.ts';
+import { describedKernelEnv, ownKernelEnv } from '../../../cli/live/options/kernel-env.ts';
 import { writeConnection } from '../../../live/agent/kernel/connection/connection-file.ts';
 import {
   kernelEnvironment,
@@ -100,6 +100,15 @@ test('a password reaches kernels only when the operator names its variable', () 
   assert.equal(given([]), ['JAX_PLATFORMS']);
   assert.equal(given(['HF_TOKEN', 'HTTP_PROXY']), ['JAX_PLATFORMS', 'HF_TOKEN', 'HTTP_PROXY']);
   assert.equal(withheldVariables(outer), ['HTTP_PROXY', 'HTTPS_PROXY', 'PIP_EXTRA_INDEX_URL']);
+});
+
+test("one's own kernels lack the secrets that NotebookOS uses, and containers the machine's", () => {
+  const outer = { DATA: 'a', PATH: '/bin', NBOS_TOKEN: 't', AWS_PROFILE: 'p', REDIS_PASSWORD: 'r' };
+  const own = (cluster: object) => ownKernelEnv({ store: '', ...cluster }, outer).join(' ');
+  assert.is(own({}), 'DATA PATH AWS_PROFILE REDIS_PASSWORD');
+  assert.is(own({ store: 's3://b/x' }), 'DATA PATH REDIS_PASSWORD');
+  assert.is(own({ store: 'redis://r', docker: {} }), 'DATA AWS_PROFILE');
+  assert.is(own({ grants: { accounts: {} } }), '');
 });
 
 test('--kernel-env takes names, but neither values nor reserved names', () => {

@@ -1,5 +1,7 @@
 import { delimiter, join, resolve, sep } from 'node:path';
 import { type Dataset, RESERVED_VARIABLES } from '../../../grants/grant.ts';
+import { isLoopbackProxy, shellVariables } from '../../../grants/shell-variables.ts';
+import { type KernelUser, OPERATOR } from '../user-place.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -216,6 +218,27 @@ export function containerVariables(
     return (SETTINGS.has(name) || PROXIES.test(name)) && !LOOPBACK.test(value);
   };
   return Object.fromEntries(Object.entries(outer).filter(applies));
+}
+
+/**
+ * The names of the variables that the kernels of the agent's own user get besides the usual ones.
+ * A container gets none that describes this machine's programs.
+ */
+export function ownVariables(outer: Variables, isContained: boolean): string[] {
+  const all = shellVariables(outer);
+  const fitsContainer = (name: string): boolean =>
+    hasPassword(name, all[name])
+      ? !isLoopbackProxy(name, all[name])
+      : !isListed(name) && !/^(DOCKER_|LD_|PYTHON(HOME|STARTUP)$)/.test(name);
+  return Object.keys(all).filter((name) => !isContained || fitsContainer(name));
+}
+
+/** The names that a user's kernels get besides the usual ones: see `ownVariables`. */
+export function namedFor(
+  { named = [], own = [] }: { named?: readonly string[]; own?: readonly string[] },
+  { userId }: KernelUser,
+): readonly string[] {
+  return userId === OPERATOR.userId ? [...named, ...own] : named;
 }
 
 /** Names of variables that kernels would inherit if they held no password. */

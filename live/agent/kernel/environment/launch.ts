@@ -7,6 +7,7 @@ import {
   datasetVariables,
   jupyterData,
   kernelEnvironment,
+  namedFor,
   type PackagePlace,
 } from './environment.ts';
 import { packagePlace } from './packages.ts';
@@ -16,6 +17,8 @@ export interface LaunchHost {
   readonly outer: Readonly<Record<string, string | undefined>>;
   /** Names of the agent's environment variables that the operator passes on to kernels. */
   readonly named?: readonly string[];
+  /** Names of further variables, which only the kernels of the agent's own user get. */
+  readonly own?: readonly string[];
   /** directory that all replicas share, '' for none */
   readonly workspace: string;
   /** The interpreter's user site directory, or ''; see python.ts. */
@@ -38,7 +41,7 @@ export async function launchOf(
   options: LaunchOptions,
   makePlace = packagePlace,
 ): Promise<Launch> {
-  const { outer, named, workspace, userSite } = host;
+  const { outer, workspace, userSite } = host;
   const { hashSeed, cwd, rights = {} } = options;
   if (rights.container !== undefined)
     throw new NbosError(
@@ -52,7 +55,7 @@ export async function launchOf(
   const place = await packagesOf(host, user, { ...options, argv }, makePlace);
   const env: Record<string, string> = kernelEnvironment({
     outer,
-    named,
+    named: namedFor(host, options),
     packages: user.packages,
     kernel,
     hashSeed,
