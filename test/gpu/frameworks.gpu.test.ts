@@ -50,6 +50,28 @@ onPretend(test, 'TensorFlow starts beside a training, and later gets the whole G
 
 onPretend(
   test,
+  'a traceback gives up the arrays of JAX and TensorFlow for a neighbour',
+  async () => {
+    const tensorflow = `import tensorflow as tf
+def put(mb):
+    with tf.device('GPU:0'): return tf.raw_ops.Empty(shape=[mb << 18], dtype=tf.float32)`;
+    for (const library of [JAX, tensorflow]) {
+      const ann = await lab.notebook();
+      await ann.failure(`${library}\ndef train(history, batch): 1 / 0\ntrain([0.9], put(100))`);
+      const seen = `import sys, traceback
+print(list(traceback.walk_tb(sys.last_traceback))[-1][0].f_locals.get('history'),
+      type(list(traceback.walk_tb(sys.last_traceback))[-1][0].f_locals['batch']).__name__)`;
+      await ann.printed('put(1);');
+      assert.match(await ann.printed(seen), /^\[0.9\] (ArrayImpl|EagerTensor)$/m);
+      await (await lab.notebook()).printed('%%gpus 1\npass');
+      assert.match(await ann.printed(seen), /^\[0.9\] FreedTensor$/m);
+      await lab.clear();
+    }
+  },
+);
+
+onPretend(
+  test,
   'device_map="auto" leaves only a running cell\'s memory alone, and says so',
   async () => {
     const ann = await lab.notebook(7_150);
