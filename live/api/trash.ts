@@ -2,7 +2,7 @@
 export interface TrashEntry {
   /** its name before deletion, shortened if it was long */
   name: string;
-  /** its path in the trash, relative to the workspace */
+  /** identifies the entry for POST /nbos/trash/restore */
   path: string;
   /** the path that the file or folder had before it was deleted, if known */
   from?: string;

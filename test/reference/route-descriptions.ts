@@ -108,8 +108,9 @@ const JUPYTER: Descriptions = {
   'PATCH /api/contents': { summary: NOT_FOR_ROOT, status: 403 },
   'DELETE /api/contents': { summary: NOT_FOR_ROOT, status: 400 },
   'GET /api/contents/{path}': {
-    summary: 'Read a file, list a directory, or list `FILE/checkpoints`',
-    query: READ_QUERY,
+    summary:
+      'Read a file, list a directory, or list `FILE/checkpoints`; `whole=1` adds hidden files and modes',
+    query: [...READ_QUERY, 'whole'],
   },
   'POST /api/contents/{path}': {
     summary: 'Create or copy into a directory; `FILE/checkpoints[/ID]`, `FILE/trust`',
@@ -118,6 +119,7 @@ const JUPYTER: Descriptions = {
   },
   'PUT /api/contents/{path}': {
     summary: 'Save, whole or in chunks; 201 if new',
+    query: ['whole'],
     body: contents.SAVE.extend({ content: z.unknown().optional() }),
   },
   'PATCH /api/contents/{path}': { summary: 'Rename', body: contents.RENAME },
@@ -127,7 +129,7 @@ const JUPYTER: Descriptions = {
   },
   'GET /files/{path}': {
     summary: 'A file of any size, or a `Range` of it; a browser shows pages in a sandbox',
-    query: ['download'],
+    query: ['download', 'whole'],
   },
   'GET /nbos/archives/{path}': { summary: 'Download a directory as .tar.gz' },
 };

@@ -1,5 +1,5 @@
-import { createReadStream, createWriteStream, existsSync, statSync } from 'node:fs';
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { createReadStream, createWriteStream, existsSync } from 'node:fs';
+import { chmod, mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join, posix, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { NbosError } from '../../../core/errors.ts';
@@ -9,13 +9,7 @@ import { HttpFailure } from '../../../live/client/failures.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { kindOf } from '../../../traces/files/input.ts';
 import { reasonOf } from '../../../traces/files/output.ts';
-import {
-  type Arguments,
-  demandedText,
-  interruption,
-  printNote,
-  printResult,
-} from '../../arguments.ts';
+import { type Arguments, demandedText, interruption, printResult } from '../../arguments.ts';
 
 const REMOTE = 'server:';
 const PART = `.${process.pid}.part`;
@@ -27,15 +21,18 @@ const FOLDERS_NAMED = 2;
 interface Entry {
   path: string;
   type: string;
+  mode: number;
+  /** the same for every path that leads to one directory */
+  identity: string;
 }
 
 const isNotFound = (error: unknown): boolean =>
   error instanceof HttpFailure && error.httpStatus === 404;
 const isLocalFolder = (path: string): boolean => existsSync(`${path}/.`);
 const encoded = (path: string): string => path.split('/').map(encodeURIComponent).join('/');
-const contents = (path: string): string => `/api/contents/${encoded(path)}`;
+const contents = (path: string): string => `/api/contents/${encoded(path)}?whole=1`;
 
-/** `nbos cp`: copies as `cp -r` does. A file is replaced only once its copy is complete. */
+/** `nbos cp`: copies as `cp -rL` does, with modes, or fails. A file is replaced only once its copy is complete. */
 export async function copy(given: Arguments): Promise<void> {
   const [from, to] = [demandedText(given, 'from'), demandedText(given, 'to')];
   if (from.startsWith(REMOTE) === to.startsWith(REMOTE))
@@ -44,7 +41,7 @@ export async function copy(given: Arguments): Promise<void> {
       `cp: exactly one of the paths must begin with "${REMOTE}"`,
       `For example: nbos cp thesis ${REMOTE}ann`,
     );
-  const copier = new Copier(new AdminClient(findSystem()), (text) => printNote(given, text));
+  const copier = new Copier(new AdminClient(findSystem()));
   const copying = to.startsWith(REMOTE)
     ? copier.toServer(from, to.slice(REMOTE.length))
     : copier.fromServer(from.slice(REMOTE.length), to);
@@ -62,18 +59,15 @@ export async function copy(given: Arguments): Promise<void> {
 
 class Copier {
   files = 0;
-  /** the first uploaded file that is executable, or closed to other users */
-  #needsChmod = '';
   readonly #client: AdminClient;
-  readonly #note: (text: string) => void;
 
-  constructor(client: AdminClient, note: (text: string) => void) {
+  constructor(client: AdminClient) {
     this.#client = client;
-    this.#note = note;
   }
 
   /** Resolves with the path of the copy. */
   async toServer(from: string, to: string): Promise<string> {
+    await this.#entry('');
     const there = await this.#entry(to).catch((error) => {
       if (!isNotFound(error)) throw error;
     });
@@ -81,7 +75,7 @@ class Copier {
     const path = isInto ? posix.join(to, basename(resolve(from))) : to.replace(/\/+$/, '');
     await this.#upload(from, path).catch(async (error: unknown) => {
       if (!isNotFound(error)) throw error;
-      const { content } = await this.#client.json<{ content: Entry[] }>(contents(''));
+      const { content } = await this.#client.json<{ content: Entry[] }>('/api/contents');
       const tops = content.filter(({ type }) => type === 'directory').slice(0, FOLDERS_NAMED);
       const names = tops.map((each) => REMOTE + each.path).join(' or ');
       const hint = `Name a folder as JupyterLab shows it, such as ${names || REMOTE}`;
@@ -91,10 +85,6 @@ class Copier {
         hint,
       );
     });
-    if (this.#needsChmod !== '')
-      this.#note(
-        `note: permissions are not copied, so programs and private files need chmod, such as ${this.#needsChmod}`,
-      );
     return REMOTE + path;
   }
 
@@ -115,27 +105,35 @@ class Copier {
         'Make it, or name another.',
       );
     const path = isLocalFolder(to) ? join(to, posix.basename(from)) : to;
-    if (entry.type === 'directory') this.#note('note: the server does not list hidden files');
     await this.#download(entry, path);
     return path;
   }
 
-  #entry(path: string): Promise<Entry> {
-    return this.#client.json(`${contents(path)}?content=0`);
+  async #entry(path: string): Promise<Entry> {
+    const entry = await this.#client.json<Entry>(`${contents(path)}&content=0`);
+    if (entry.mode !== undefined) return entry;
+    throw new NbosError(
+      'request-refused',
+      'cp: this server would leave out hidden files and modes',
+      'Upgrade the server, or use the nbos of its version.',
+    );
   }
 
-  async #upload(from: string, to: string): Promise<void> {
+  /** `above` identifies the directories that lead to `from`. */
+  async #upload(from: string, to: string, above: readonly string[] = []): Promise<void> {
+    const found = await stat(from);
+    const mode = found.mode & 0o777;
     const wanted = { method: 'PUT', timeoutMs: CHUNK_MS, signal: interruption.signal };
-    const put = (body: object) => this.#client.send(contents(to), { ...wanted, body });
-    if (kindOf(from) === 'folder') {
+    const put = (body: object) =>
+      this.#client.send(contents(to), { ...wanted, body: { ...body, mode } });
+    if (found.isDirectory()) {
+      const inside = entered(above, `${found.dev}:${found.ino}`, from);
+      const names = await readdir(from);
       await put({ type: 'directory' });
-      for (const each of await readdir(from, { withFileTypes: true }))
-        if (each.name.startsWith('.') || !(each.isFile() || each.isDirectory()))
-          this.#note(`left out, because it is hidden or a link: ${join(from, each.name)}`);
-        else await this.#upload(join(from, each.name), `${to}/${each.name}`);
+      for (const name of names) await this.#upload(join(from, name), `${to}/${name}`, inside);
       return;
     }
-    if ((statSync(from).mode & 0o104) !== 0o004) this.#needsChmod ||= to;
+    if (!found.isFile()) throw uncopyable(from, 'it is no ordinary file');
     // Each piece is held back until it is known whether it is the last.
     const file = { type: 'file', format: 'base64', content: '' };
     let chunk = 0;
@@ -147,23 +145,43 @@ class Copier {
     this.files++;
   }
 
-  async #download({ path, type }: Entry, to: string): Promise<void> {
+  async #download(entry: Entry, to: string, above: readonly string[] = []): Promise<void> {
+    const { path, type } = entry;
+    const mode = entry.mode & 0o777;
     if (type === 'directory') {
-      await mkdir(to, { recursive: true });
+      const inside = entered(above, entry.identity, REMOTE + path);
       const { content } = await this.#client.json<{ content: Entry[] }>(contents(path));
-      // A name such as ".." from the server must not lead out of the folder.
-      for (const each of content.filter((entry) => !basename(entry.path).startsWith('.')))
-        await this.#download(each, join(to, basename(each.path)));
+      const isNew = (await mkdir(to, { recursive: true })) !== undefined;
+      if (isNew) await chmod(to, mode | 0o700);
+      for (const each of content) {
+        const name = basename(each.path);
+        // A name from the server must not lead out of the folder.
+        if (['', '.', '..'].includes(name)) throw uncopyable(REMOTE + each.path, 'it has no name');
+        await this.#download(each, join(to, name), inside);
+      }
       return;
     }
     const part = to + PART;
     try {
-      const bytes = await this.#client.download(`/files/${encoded(path)}`, interruption.signal);
-      await pipeline(bytes, createWriteStream(part));
+      const url = `/files/${encoded(path)}?whole=1`;
+      const bytes = await this.#client.download(url, interruption.signal);
+      await pipeline(bytes, createWriteStream(part, { mode: 0o600 }));
+      await chmod(part, mode);
       await rename(part, to);
     } finally {
       await rm(part, { force: true });
     }
     this.files++;
   }
+}
+
+/** Adds a directory to those `above` it. @throws NbosError if a link has led in a circle */
+function entered(above: readonly string[], identity: string, path: string): string[] {
+  if (above.includes(identity)) throw uncopyable(path, 'it is a link to a directory above it');
+  return [...above, identity];
+}
+
+function uncopyable(path: string, why: string): NbosError {
+  const hint = 'The copy is incomplete. Move that entry away, and copy again.';
+  return new NbosError('file-unwritable', `cp: ${path} cannot be copied: ${why}`, hint);
 }

@@ -363,6 +363,7 @@ function workspaceOf(cluster: ClusterFile, data: string, reached: Reached): Work
     isShared,
     isContained: !hasLocalProcesses(cluster),
     hidden: [reached.data, ...ownFolders(data, store)],
+    data: reached.data,
   };
 }
 

@@ -173,10 +173,13 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     await channels.close(0);
     throw error;
   }
-  const trashTimer = repeated(limits.trashCheckMs, log, () => {
+  const expireTrash = (): Promise<void> => {
     const all = new Map(users.list().map(({ name, admin }) => [name, { id: name, admin }]));
     return files.expireTrash([...all.values()], limits.folderEntries);
-  });
+  };
+  // With Unix accounts, this would start a process for each user while the site is starting.
+  if (accounts === undefined) inBackground(log, 'the trash was not checked', expireTrash());
+  const trashTimer = repeated(limits.trashCheckMs, log, expireTrash);
   const accountTimer =
     accounts &&
     repeated(limits.accountCheckMs, log, async () => {

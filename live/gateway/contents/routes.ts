@@ -24,6 +24,8 @@ export const SAVE = z.object({
   type: TYPE,
   format: FORMAT.nullish(),
   chunk: z.int().nullish(),
+  /** the permission bits that the file or a new directory gets */
+  mode: z.int().min(0).max(0o777).optional(),
   path: z.string().nullish(),
   copy_from: z.null('Cannot copy with PUT, only POST').optional(),
 });
@@ -82,7 +84,13 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
   const answer = async (method: keyof typeof handlers, context: ApiContext): Promise<Response> => {
     const user = context.get('user');
     const path = context.req.param('path') ?? '';
-    const asked = { ...shared, context, path, user: user.id, files: await files.of(user) };
+    const asked = {
+      ...shared,
+      context,
+      path,
+      user: user.id,
+      files: await files.of(user, isWhole(context)),
+    };
     return (await answerOfFile(asked)) ?? handlers[method](asked);
   };
   const routes = ['/api/contents', '/api/contents/:path{.+}'].flatMap((path) =>
@@ -99,7 +107,7 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
     path: `${path}/:path{.+}`,
     handle: (context) =>
       downloads.take(context, async () => {
-        const own = await files.of(context.get('user'));
+        const own = await files.of(context.get('user'), isWhole(context));
         return send(context, own, context.req.param('path')!, limits.folderEntries);
       }),
   });
@@ -128,6 +136,11 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
     fetched('/files', download),
     fetched('/nbos/archives', downloadFolder),
   ];
+}
+
+/** Whether the request is for a copy, which has hidden files and modes, and leaves nothing out. */
+function isWhole(context: ApiContext): boolean {
+  return context.req.query('whole') === '1';
 }
 
 async function answerOfTrash(context: ApiContext, files: Files, max: number): Promise<Response> {
@@ -179,11 +192,14 @@ async function get(asked: Asked): Promise<Response> {
   if (!directory && type === 'directory') throw new Refusal(400, `${path} is not a directory`);
   const as = type ?? typeOf(entry);
   const wantsHash = query.data.hash === '1' && !directory;
-  if (content === '0')
-    return context.json(modelOf(entry, as, wantsHash ? await files.hash(path) : null));
+  const forCopy = ({ mode, identity }: Entry) => isWhole(context) && { mode, identity };
+  if (content === '0') {
+    const hash = wantsHash ? await files.hash(path) : null;
+    return context.json({ ...modelOf(entry, as, hash), ...forCopy(entry) });
+  }
   if (directory) {
-    const entries = await files.list(path, limits.folderEntries);
-    const content = entries.map((each) => modelOf(each));
+    const entries = await files.list(path, limits.folderEntries, isWhole(context));
+    const content = entries.map((each) => ({ ...modelOf(each), ...forCopy(each) }));
     return context.json({ ...modelOf(entry, as), content, format: 'json' });
   }
   const bytes = await files.read(path, limits.contentsBytes);
@@ -223,10 +239,10 @@ async function save(asked: Asked): Promise<Response> {
     if (!(error instanceof Refusal) || error.status !== 400) throw error;
     throw new Refusal(400, 'Invalid JSON in body of request');
   });
-  const { type, chunk, path: named } = shaped(saved.fields, SAVE);
+  const { type, chunk, mode, path: named } = shaped(saved.fields, SAVE);
   refuseHidden(files, 'create', path, named ?? '');
   if (type === 'directory')
-    return created(context, await files.makeFolder(path), await files.entry(path));
+    return created(context, await files.makeFolder(path, mode), await files.entry(path));
   const empty = type === 'notebook' ? EMPTY_NOTEBOOK : Buffer.alloc(0);
   const isEmpty = !saved.hasContent && (await entryOrNone(files, path)) === undefined;
   const data = isEmpty ? empty : saved.data;
@@ -237,20 +253,25 @@ async function save(asked: Asked): Promise<Response> {
         ? 'Wrong field in JSON data: content: a notebook is an object'
         : "Must specify format of file contents as 'text' or 'base64', and content in that format",
     );
-  if (chunk != null) return saveChunk(asked, type, chunk, data);
-  const isNew = await files.write(path, data);
+  if (chunk != null) return saveChunk(asked, { type, mode }, chunk, data);
+  const isNew = await files.write(path, data, mode);
   if (saved.trusted !== undefined) await trust.add(user, saved.trusted);
   const model = { ...modelOf(await files.entry(path), type), ...messageOf(saved.fault) };
   return context.json(model, isNew ? 201 : 200, locationOf(model.path));
 }
 
-async function saveChunk(asked: Asked, type: string, number: number, data: Uint8Array) {
+async function saveChunk(
+  asked: Asked,
+  { type, mode }: Pick<z.infer<typeof SAVE>, 'type' | 'mode'>,
+  number: number,
+  data: Uint8Array,
+) {
   const { context, files, limits, uploads, user } = asked;
   if (type !== 'file')
     throw new Refusal(400, `File type "${type}" is not supported for large file transfer`);
   const path = partsOf(asked.path).join('/');
   const { entry, isNew } = await uploads.take(user, path, { number, bytes: data.length }, (chunk) =>
-    files.upload(path, data, chunk, limits.folderEntries),
+    files.upload(path, data, chunk, limits.folderEntries, mode),
   );
   return context.json(modelOf(entry, 'file'), isNew ? 201 : 200, locationOf(path));
 }

@@ -1,10 +1,11 @@
-import { mkdir, rename, unlink } from 'node:fs/promises';
+import { rename, rmdir, unlink } from 'node:fs/promises';
 import { z } from 'zod';
 import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
-import { create, eachName, inFolder, type Named, withFile } from './held-files.ts';
+import { create, eachName, inFolder, type Named, namesIn, withFile } from './held-files.ts';
+import { inOwn } from './trash-places.ts';
 
 /** How long a deleted file or directory is kept. */
 export const KEPT_MS = 7 * 86_400_000;
@@ -12,12 +13,13 @@ export const KEPT_MS = 7 * 86_400_000;
 const HIDDEN = '.nbos-deleted-';
 /** Name prefix of the record of a deletion, in its user's own trash. The time follows. */
 const RECORD = '.from-';
+const GITIGNORE = '.gitignore';
 const MAX_SCANNED = 200_000;
 const MAX_RECORD_BYTES = 8_192;
 /** Leaves room for the prefixes within Linux's 255 bytes. */
 const MAX_NAME_BYTES = 220;
 
-/** A deleted entry's former path, and the directory in which `forDeleted` finds it. */
+/** A deleted entry's former path, and the directory or TrashPlace in which `forDeleted` finds it. */
 const DELETION = z.object({ from: z.string(), holder: z.string() });
 export type Deletion = z.infer<typeof DELETION>;
 
@@ -38,38 +40,60 @@ function deletedName(name: string, time: number): string {
   return `${time}-${Buffer.from(name).toString('utf8', 0, MAX_NAME_BYTES)}`;
 }
 
-async function inTrash(top: OpenFolder, use: (trash: OpenFolder) => Promise<void>): Promise<void> {
-  const place = trashIn(top);
-  await mkdir(top.at(place.name), 0o700).catch((error) => {
-    if (error.code !== 'EEXIST') throw error;
-  });
-  await inFolder(place, async (trash) => {
-    if ((await trash.stat()).uid !== process.getuid?.())
-      throw new Refusal(403, `${place.name} belongs to another user`);
+function inTrash(top: OpenFolder, use: (trash: OpenFolder) => Promise<void>): Promise<void> {
+  return inOwn(top, [trashIn(top).name], true, async (trash) => {
+    await hideFromGit(trash);
     await use(trash);
   });
+}
+
+async function hideFromGit(folder: OpenFolder): Promise<void> {
+  await succeeds(create({ folder, name: GITIGNORE }, Buffer.from('*\n')));
+}
+
+/** Removes the trash of `top` if it is empty, and otherwise sees that git ignores it. */
+export async function tidyTrash(top: OpenFolder): Promise<void> {
+  const { name } = trashIn(top);
+  const tidy = async (trash: OpenFolder): Promise<void> => {
+    const names = await namesIn(trash, name, 1).catch(() => undefined);
+    if (names?.every((each) => each === GITIGNORE) !== true) return hideFromGit(trash);
+    await succeeds(unlink(trash.at(GITIGNORE)));
+    await rmdir(top.at(name));
+  };
+  await succeeds(inOwn(top, [name], false, tidy));
 }
 
 /**
  * Moves an entry into the trash of the directory `top`. Rejects if that trash cannot be used, for
  * example because it is on another file system.
  */
-export async function moveToTrash(place: Named, time: number, top: OpenFolder): Promise<void> {
+export async function moveToTrash(
+  place: Named,
+  time: number,
+  top: OpenFolder,
+  former = place.name,
+): Promise<void> {
   const { folder, name } = place;
   // Check first, so that no empty trash is left behind.
   if ((await top.stat()).dev !== (await folder.stat()).dev)
     throw new Refusal(400, `${name} is on another file system than this trash`);
-  const move = (trash: OpenFolder) => rename(folder.at(name), trash.at(deletedName(name, time)));
+  const move = (trash: OpenFolder) =>
+    rename(folder.rawAt(name), trash.rawAt(deletedName(former, time)));
   return inTrash(top, move).catch((error) => {
     // A full disk has no room for a new trash, and emptying the trash must still find the entry.
-    if (error.code === 'ENOSPC' || error.code === 'EDQUOT') return hideIn(top, place, time);
+    if (error.code === 'ENOSPC' || error.code === 'EDQUOT') return hideIn(top, place, time, former);
     throw error;
   });
 }
 
 /** Gives an entry a hidden name in `holder`. The fallback if no trash can be used. */
-export function hideIn(holder: OpenFolder, { folder, name }: Named, time: number): Promise<void> {
-  return rename(folder.at(name), holder.at(HIDDEN + deletedName(name, time)));
+export function hideIn(
+  holder: OpenFolder,
+  { folder, name }: Named,
+  time: number,
+  former = name,
+): Promise<void> {
+  return rename(folder.at(name), holder.at(HIDDEN + deletedName(former, time)));
 }
 
 export function recordDeletion(top: OpenFolder, time: number, deletion: Deletion): Promise<void> {

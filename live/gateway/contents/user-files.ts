@@ -10,6 +10,7 @@ import type { User } from '../users/people.ts';
 import { hasOwnFolder } from './accounts/channel.ts';
 import type { AccountProcesses } from './accounts/processes.ts';
 import { findOwnSpecs } from './own-specs.ts';
+import { trashPlacesOf } from './trash-places.ts';
 import { partsOf } from './walk.ts';
 import { Workspace } from './workspace.ts';
 
@@ -74,17 +75,21 @@ export class UserFiles {
 
   /**
    * Returns the file operations that serve `user`, limited to the folders that the user may access.
+   * With `isWhole`, they serve hidden files too, as the user's kernels could.
    * @throws Refusal 501, NbosError account-refused, file-unwritable
    */
-  async of(user: User): Promise<Files> {
+  async of(user: User, isWhole = false): Promise<Files> {
     refuseUnheld(this.#settings);
     const { reached, isShared, hidden } = this.#settings;
     const folders = foldersOf(user, isShared);
     if (this.#accounts === undefined) {
       if (folders !== undefined) await makeFolders(this.#settings, folders);
       const isOfOthers = this.#othersOf(user);
-      const workspace = new Workspace(reached, { folders, hidden, isOfOthers });
-      return this.#filesOver(folders?.[0] ?? '', false, (name, args) =>
+      const home = folders?.[0] ?? '';
+      const trashPlaces = trashPlacesOf(this.#settings, home);
+      const view = { folders, hidden, isOfOthers, trashPlaces, showsHidden: isWhole };
+      const workspace = new Workspace(reached, view);
+      return this.#filesOver(home, isWhole, (name, args) =>
         Reflect.apply(workspace[name as keyof Workspace], workspace, args),
       );
     }
@@ -93,8 +98,8 @@ export class UserFiles {
     const seesAll = folders === undefined;
     return this.#filesOver(
       seesAll ? '' : basename(account.folder),
-      hasOwnFolder(this.#settings, account),
-      (name, args) => processes.call(account, { name, args, seesAll }),
+      isWhole || hasOwnFolder(this.#settings, account),
+      (name, args) => processes.call(account, { name, args, seesAll, isWhole }),
     );
   }
 

@@ -4,6 +4,7 @@ import { basename, dirname, relative, resolve, sep } from 'node:path';
 import { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
 import { isIn } from '../users/folders.ts';
+import type { TrashPlace } from './trash-places.ts';
 
 const PATH_CHARS = 4096;
 /** Most symbolic links followed in one path, as in Linux. */
@@ -25,6 +26,8 @@ export interface View {
   isOfOthers: (top: string) => boolean;
   /** this process has the user's own Unix account, so file permissions protect other users */
   hasAccount?: boolean;
+  /** where the user's trash may lie outside the user's files, best first */
+  trashPlaces?: readonly TrashPlace[];
   /** whether files whose names begin with a dot are served */
   showsHidden?: boolean;
   /**

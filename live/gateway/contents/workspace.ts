@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { constants, type Stats } from 'node:fs';
-import { type FileHandle, lstat, mkdir, rename, rm, rmdir, unlink } from 'node:fs/promises';
+import { chmod, type FileHandle, lstat, mkdir, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import { posix } from 'node:path';
 import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
@@ -14,6 +14,7 @@ import {
   create,
   deleteTree,
   fill,
+  inFolder,
   isWritable,
   KEEP_PRIVATE,
   type Named,
@@ -29,6 +30,7 @@ import {
 } from './held-files.ts';
 import { backupOf, saveInPlace } from './in-place.ts';
 import {
+  type Deletion,
   deletionsIn,
   deletionTime,
   forDeleted,
@@ -37,7 +39,9 @@ import {
   KEPT_MS,
   moveToTrash,
   recordDeletion,
+  tidyTrash,
 } from './trash.ts';
+import { inTrashPlace } from './trash-places.ts';
 import {
   denied,
   holdsAny,
@@ -52,6 +56,8 @@ import {
 const UPLOAD = '.nbos-upload-';
 /** An upload that is idle this long is removed when another begins in its folder. */
 const ABANDONED_MS = 86_400_000;
+/** The bit by which a shared directory passes its group on. */
+const SET_GROUP_ID = 0o2000;
 
 /** The metadata of a file or directory in the workspace. */
 export interface Entry {
@@ -61,6 +67,10 @@ export interface Entry {
   path: string;
   directory: boolean;
   size: number;
+  /** the permission bits */
+  mode: number;
+  /** the same for every path that leads to this file or directory */
+  identity: string;
   writable: boolean;
   modifiedAt: Date;
   createdAt: Date;
@@ -98,16 +108,20 @@ export class Workspace {
 
   /**
    * Lists a folder, sorted by name. Omits special files, and links that lead outside.
-   * @throws Refusal 403, 404, and 413 for more than `most` entries
+   * @throws Refusal 403, 404, 409 if `isWhole` and an entry would be omitted, and 413 for more than `most` entries
    */
-  async list(path: string, max: number): Promise<Entry[]> {
+  async list(path: string, max: number, isWhole = false): Promise<Entry[]> {
     const parts = partsOf(path);
     return this.#inFolder(path, async (folder, isTop) => {
       const names = (isTop && this.#folders) || (await namesIn(folder, path, max));
       const entries: Entry[] = [];
       const unlisted = this.#view.showsHidden ? '.nbos-' : '.';
       for (const name of names.filter((each) => !each.startsWith(unlisted)).sort()) {
-        const entry = await this.#entryIn(folder, [...parts, name]).catch(() => undefined);
+        const entry = await this.#entryIn(folder, [...parts, name]).catch(() => {
+          if (!isWhole) return undefined;
+          const why = 'it is no ordinary file, or a link to nothing that you may read here';
+          throw new Refusal(409, `${[...parts, name].join('/')} cannot be copied: ${why}`);
+        });
         if (entry !== undefined) entries.push(entry);
       }
       return entries;
@@ -167,10 +181,10 @@ export class Workspace {
   }
 
   /** Saves a file. Returns true if the file did not exist before. */
-  async write(path: string, bytes: Uint8Array): Promise<boolean> {
+  async write(path: string, bytes: Uint8Array, mode?: number): Promise<boolean> {
     return this.#changed(path, true, async (place) => {
       await refuseUnwritable(path, place);
-      await this.#save(path, place, bytes);
+      await this.#save(path, place, bytes, mode);
       return place.found === undefined;
     });
   }
@@ -184,6 +198,7 @@ export class Workspace {
     bytes: Uint8Array,
     { offset, isLast, isAlone }: Chunk,
     max: number,
+    mode?: number,
   ): Promise<{ entry: Entry; isNew: boolean }> {
     return this.#changed(path, true, async (place) => {
       const { folder, name, found } = place;
@@ -206,23 +221,24 @@ export class Workspace {
         throw brokenUpload(path);
       if (offset === 0) {
         await removeAbandoned(part, max);
-        await create(part, bytes, found && KEEP_PRIVATE);
+        await create(part, bytes, found || mode !== undefined ? KEEP_PRIVATE : undefined);
       } else
         await withFile(part, append, constants.O_WRONLY | constants.O_APPEND).catch((error) => {
           throw error.code === 'ENOENT' ? brokenUpload(path) : error;
         });
-      if (isLast) await this.#putInPlace(path, part, place);
+      if (isLast) await this.#putInPlace(path, part, place, mode);
       const now = isLast ? place : part;
       const entry = await entryOf(partsOf(path), now, await lstat(folder.at(now.name)));
       return { entry, isNew: found === undefined && offset === 0 };
     });
   }
 
-  async #putInPlace(path: string, part: Named, place: Place): Promise<void> {
+  async #putInPlace(path: string, part: Named, place: Place, mode?: number): Promise<void> {
     const { folder, name, found } = place;
+    if (found === undefined && mode !== undefined) await setMode(part, mode);
     if (found === undefined) return rename(folder.at(part.name), folder.at(name));
     try {
-      await withFile(part, (file, { size }) => this.#save(path, place, piecesOf(file, size)));
+      await withFile(part, (file, { size }) => this.#save(path, place, piecesOf(file, size), mode));
     } finally {
       await unlink(folder.at(part.name));
     }
@@ -232,20 +248,27 @@ export class Workspace {
    * Creates or overwrites a file. Where users share one Unix account, a hard link may lead to
    * another user's file, so a hard-linked file in their folders is replaced, not overwritten.
    */
-  #save(path: string, place: Place, content: Content): Promise<void> {
-    if (place.found === undefined) return replace(place, content);
+  async #save(path: string, place: Place, content: Content, mode?: number): Promise<void> {
+    if (place.found === undefined)
+      return replace(place, content, mode === undefined ? undefined : (file) => file.chmod(mode));
     const { hasAccount, folders, isOfOthers } = this.#view;
     const keepsLinks = hasAccount || (folders === undefined && !isOfOthers(partsOf(path)[0]!));
-    return saveInPlace(place, content, keepsLinks);
+    await saveInPlace(place, content, keepsLinks);
+    if (mode !== undefined) await setMode(place, mode);
   }
 
-  /** Creates a directory. Returns false if it already existed. */
-  async makeFolder(path: string): Promise<boolean> {
+  /** Creates a directory, with `mode` and all rights for its owner. Returns false if it existed. */
+  async makeFolder(path: string, mode?: number): Promise<boolean> {
     return this.#changed(path, true, async ({ folder, name, found }) => {
       if (found !== undefined && !found.isDirectory())
         throw new Refusal(400, `${path} is not a directory`);
-      if (found === undefined) await mkdir(folder.at(name));
-      return found === undefined;
+      if (found !== undefined) return false;
+      await mkdir(folder.at(name), mode === undefined ? undefined : 0o700);
+      if (mode !== undefined)
+        await inFolder({ folder, name }, async (made) =>
+          chmod(made.here, ((await made.stat()).mode & SET_GROUP_ID) | mode | 0o700),
+        );
+      return true;
     });
   }
 
@@ -341,61 +364,108 @@ export class Workspace {
     });
   }
 
-  /** The directory that has the user's own trash. */
+  /** The user's own directory. It has the trash if no place outside it can. */
   get #home(): string {
     return this.#folders?.[0] ?? '';
   }
 
-  async #discard(place: Named, parts: readonly string[]): Promise<void> {
-    const time = deletionTime();
-    const deletion = { from: parts.join('/'), holder: await this.#putAway(place, parts, time) };
-    await succeeds(this.#inFolder(this.#home, (home) => recordDeletion(home, time, deletion)));
+  /** The holders that may have this user's records of deletions. */
+  get #ownHolders(): string[] {
+    return [...(this.#view.trashPlaces ?? []).map(({ id }) => id), this.#home];
+  }
+
+  /** Opens a directory that may hold a trash: a TrashPlace by its id, or else one of the workspace. */
+  #inHolder<T>(
+    holder: string,
+    use: (folder: OpenFolder) => Promise<T>,
+    device?: number,
+  ): Promise<T> {
+    const place = this.#view.trashPlaces?.find(({ id }) => id === holder);
+    return place ? inTrashPlace(place, use, device) : this.#inFolder(holder, use);
   }
 
   /**
-   * Moves an entry to the user's own trash, or else to a trash in the highest directory above it
-   * that can take it, such as `shared/` or a linked disk. If all fail, gives it a hidden name.
-   * Returns the directory that holds it.
+   * Moves an entry to a trash outside the user's files. If none is on its file system, the entry
+   * goes to a trash in the user's directory, or in the highest directory above the entry that can
+   * take it, such as `shared/` or a linked disk. If all fail, it gets a hidden name.
    */
-  async #putAway(place: Named, parts: readonly string[], time: number): Promise<string> {
+  async #discard(place: Named, parts: readonly string[]): Promise<void> {
+    const time = deletionTime();
     const above = parts.slice(0, -1);
     const ancestors = above.map((_, at) => above.slice(0, at + 1).join('/'));
-    for (const top of [this.#home, ...ancestors])
-      if (await succeeds(this.#inFolder(top, (folder) => moveToTrash(place, time, folder))))
-        return top;
-    await hideIn(place.folder, place, time);
-    return above.join('/');
+    const holder = await this.#moveToFirst([...this.#ownHolders, ...ancestors], place, time);
+    if (holder === undefined) await hideIn(place.folder, place, time);
+    await this.#record(time, { from: parts.join('/'), holder: holder ?? above.join('/') });
+  }
+
+  /** Returns the first of `holders` whose trash has taken the entry. */
+  async #moveToFirst(
+    holders: readonly string[],
+    place: Named,
+    time: number,
+    former?: string,
+  ): Promise<string | undefined> {
+    const { dev } = await place.folder.stat();
+    const move = (folder: OpenFolder) => moveToTrash(place, time, folder, former);
+    for (const holder of holders)
+      if (await succeeds(this.#inHolder(holder, move, dev))) return holder;
+    return undefined;
+  }
+
+  /** A record lies with its entry, or else in the trash of the user's own directory. */
+  async #record(time: number, deletion: Deletion): Promise<void> {
+    const keeper = this.#ownHolders.includes(deletion.holder) ? deletion.holder : this.#home;
+    await succeeds(this.#inHolder(keeper, (folder) => recordDeletion(folder, time, deletion)));
   }
 
   /** Visits what this user has deleted, also on other disks. Skips the entries of other users. */
-  #forOwnDeleted(
+  async #forOwnDeleted(
     max: number,
     visit: (deleted: Named, entry: TrashEntry, forget: () => Promise<void>) => Promise<unknown>,
+    own = this.#ownHolders,
   ): Promise<void> {
-    return this.#inFolder(this.#home, async (home) => {
-      const records = await deletionsIn(home, max);
-      const holders = new Set([
-        this.#home,
-        ...Array.from(records.values(), ({ holder }) => holder),
-      ]);
-      for (const holder of holders) {
-        const visitOwn = async (deleted: Named, entry: TrashEntry): Promise<void> => {
-          const time = Date.parse(entry.deletedAt);
-          const record = records.get(time);
-          if ((record?.holder ?? this.#home) !== holder) return;
-          records.delete(time);
-          const path = posix.join(holder, entry.path);
-          const known = { ...entry, path, ...(record && { from: record.from }) };
-          await visit(deleted, known, () => forgetDeletion(home, time));
-        };
-        await succeeds(this.#inFolder(holder, (folder) => forDeleted(folder, max, visitOwn)));
-      }
-      for (const time of records.keys())
-        if (time < Date.now() - KEPT_MS) await forgetDeletion(home, time);
-    });
+    for (const keeper of own) {
+      const visitAll = async (top: OpenFolder): Promise<void> => {
+        const records = await deletionsIn(top, max);
+        const named = Array.from(records.values(), ({ holder }) => holder);
+        for (const holder of new Set([keeper, ...named])) {
+          const visitOwn = async (deleted: Named, entry: TrashEntry): Promise<void> => {
+            const time = Date.parse(entry.deletedAt);
+            const record = records.get(time);
+            if ((record?.holder ?? keeper) !== holder) return;
+            records.delete(time);
+            const path = posix.join(holder, entry.path);
+            const known = { ...entry, path, ...(record && { from: record.from }) };
+            await visit(deleted, known, () => forgetDeletion(top, time));
+          };
+          await succeeds(this.#inHolder(holder, (folder) => forDeleted(folder, max, visitOwn)));
+        }
+        for (const time of records.keys())
+          if (time < Date.now() - KEPT_MS) await forgetDeletion(top, time);
+      };
+      // A place exists only once it was needed.
+      const visited = this.#inHolder(keeper, visitAll);
+      await (keeper === this.#home ? visited : succeeds(visited));
+    }
   }
 
-  /** Removes up to `most` expired entries from this user's trashes. True if more may be left. */
+  /** Moves what releases up to 0.8.0 have left in a trash among the user's files to one outside. */
+  async #moveTrashOut(max: number): Promise<void> {
+    const places = this.#ownHolders.slice(0, -1);
+    const moveOut = async (deleted: Named, entry: TrashEntry, forget: () => Promise<void>) => {
+      const time = Date.parse(entry.deletedAt);
+      const holder = await this.#moveToFirst(places, deleted, time, entry.name);
+      if (holder === undefined) return;
+      if (entry.from !== undefined) await this.#record(time, { from: entry.from, holder });
+      await forget();
+    };
+    await this.#forOwnDeleted(max, moveOut, [this.#home]);
+  }
+
+  /**
+   * Removes up to `max` expired entries from this user's trashes, and moves the others out of the
+   * user's files. True if more may be left.
+   */
   async expireTrash(max: number): Promise<boolean> {
     const tops = this.#folders ?? ['', ...(await this.list('', max)).map(({ name }) => name)];
     const budget = this.#budget('', max);
@@ -403,8 +473,10 @@ export class Workspace {
       if (Date.parse(deletedAt) < Date.now() - KEPT_MS)
         await deleteTree(deleted, budget).then(forget);
     });
-    for (const top of tops)
-      await succeeds(this.#inFolder(top, (folder) => this.#expireIn(folder, max, budget)));
+    await this.#moveTrashOut(max);
+    const tidy = (folder: OpenFolder) =>
+      this.#expireIn(folder, max, budget).then(() => tidyTrash(folder));
+    for (const top of tops) await succeeds(this.#inFolder(top, tidy));
     return budget.entries <= 0;
   }
 
@@ -563,6 +635,13 @@ async function readWhole(path: string, file: FileHandle, size: number, limit: nu
   return Buffer.concat(pieces);
 }
 
+/** Only its owner may change a file's mode, so an equal mode is left alone. */
+function setMode(place: Named, mode: number): Promise<void> {
+  return withFile(place, async (file, stats) => {
+    if ((stats.mode & 0o777) !== mode) await file.chmod(mode);
+  });
+}
+
 async function refuseUnwritable(path: string, place: Place): Promise<void> {
   if (place.found?.isDirectory()) throw new Refusal(400, `${path} is a directory`);
   if (place.found !== undefined && !(await isWritable(place))) throw denied(path);
@@ -623,6 +702,8 @@ async function entryOf(
     path: parts.join('/'),
     directory: found.isDirectory(),
     size: found.size,
+    mode: found.mode & 0o777,
+    identity: identityOf(found),
     writable: (found.mode & 0o222) !== 0 && (await isWritable(place)),
     modifiedAt: found.mtime,
     createdAt: found.birthtime,

@@ -18,6 +18,8 @@ export interface WorkspaceSettings {
   isContained: boolean;
   /** folders that /api/contents never shows, wherever they lie */
   hidden: readonly string[];
+  /** the gateway's data directory, which takes deleted files if it is on their file system */
+  data?: string;
 }
 
 /** Folder at the top of the workspace that all users have in common. */

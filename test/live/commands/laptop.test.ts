@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { chmodSync, readFileSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { chmodSync, lstatSync, readFileSync, statSync, symlinkSync, unlinkSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { pino } from 'pino';
 import { test } from 'uvu';
@@ -10,7 +10,6 @@ import type { KernelStatus } from '../../../live/api/admin-types.ts';
 import { kernelNamed } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { Lab } from '../../../live/gateway/lab/lab.ts';
-import { nbosHere } from '../../cli/here.ts';
 import { ended } from '../../cli/nbos.ts';
 import { PROGRAM } from '../../program.ts';
 import { put, scratchFolder } from '../../traces/scratch.ts';
@@ -50,15 +49,40 @@ test("a login takes the address from JupyterLab's page", async () => {
 });
 
 test('a folder goes to the server and comes back byte for byte', async () => {
-  const files = { 'a #1?.ipynb': '{"cells":  []}', 'sub/empty': '', 'sub/ü': randomBytes(9e6) };
+  const files = {
+    'a #1?.ipynb': '{"cells":  []}',
+    'sub/empty': '',
+    '.zarr/.zarray': '{}',
+    'sub/ü': randomBytes(9e6),
+  };
   for (const [name, bytes] of Object.entries(files)) put(join(HOME, 'thesis', name), bytes);
-  put(join(HOME, 'thesis/.env'), 'hidden');
+  put(join(HOME, 'elsewhere/run.sh'), 'true');
+  chmodSync(join(HOME, 'elsewhere/run.sh'), 0o775);
+  chmodSync(join(HOME, 'thesis/.zarr'), 0o750);
+  chmodSync(join(HOME, 'thesis/sub/ü'), 0o640);
+  symlinkSync('../elsewhere', join(HOME, 'thesis/linked'));
   put(join(http.folder, 'thesis/sub/ü'), 'old');
   chmodSync(join(HOME, 'thesis/sub/empty'), 0o600);
-  const { stdout, stderr } = await nbosHere(['cp', 'thesis', 'server:'], HOME, env);
-  assert.match(stderr, 'need chmod, such as thesis/sub/empty');
-  assert.match(stdout + stderr, /server:thesis: 3 files copied\nleft out.*\.env/);
+  assert.match(
+    await works(['cp', 'thesis', 'server:'], env, HOME),
+    'server:thesis: 5 files copied',
+  );
+  symlinkSync('.zarr/.zarray', join(http.folder, 'thesis/shape'));
   await works(['cp', 'server:thesis', 'back'], env, HOME);
+  assert.is(readFileSync(join(HOME, 'back/shape'), 'utf8'), '{}');
+  const modes = { 'linked/run.sh': 0o775, '.zarr': 0o750, 'sub/empty': 0o600, 'sub/ü': 0o640 };
+  for (const top of [join(http.folder, 'thesis'), join(HOME, 'back')])
+    for (const [name, mode] of Object.entries(modes))
+      assert.is(lstatSync(join(top, name)).mode & 0o777, mode, `${top}/${name}`);
+  const odd = { '../../secret': /may read/, gone: /may read|no such/i, '.': /above it/ };
+  for (const [target, error] of Object.entries(odd)) {
+    const link = join(http.folder, 'thesis/odd');
+    symlinkSync(target, link);
+    await refuses(['cp', 'server:thesis', join(HOME, 'failed')], env, error);
+    if (target !== '../../secret')
+      await refuses(['cp', dirname(link), 'server:failed'], env, /odd/);
+    unlinkSync(link);
+  }
   for (const [name, bytes] of Object.entries(files))
     assert.ok(readFileSync(join(HOME, 'back', name)).equals(Buffer.from(bytes)), name);
   await refuses(['cp', 'server:gone', HOME], env, /No such file or directory: gone/);

@@ -7,6 +7,7 @@ import {
   readdir,
   readFile,
   rename,
+  rm,
   stat,
   symlink,
   truncate,
@@ -19,6 +20,7 @@ import { finished } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { UserFiles } from '../../../live/gateway/contents/user-files.ts';
 import { Workspace } from '../../../live/gateway/contents/workspace.ts';
 import { type Served, served } from './http-server.ts';
 
@@ -29,6 +31,9 @@ test.before.each(async () => {
 test.after.each(() => http.stop());
 
 const at = (name: string): string => join(http.folder, name);
+const TRASH = `.nbos-trash-${process.getuid!()}`;
+/** The administrator's trash in the gateway's data directory, relative to the workspace. */
+const OUTSIDE = `../keys/trash/workspace/${TRASH}`;
 const get = (path: string) => http.ask(`/api/contents/${path}`);
 const put = (path: string, json: unknown) =>
   http.ask(`/api/contents/${path}`, { method: 'PUT', json });
@@ -181,7 +186,7 @@ test('folders are copied and deleted within limits, and no link in them is follo
   assert.ok((await lstat(at('a/b/a/b/up'))).isSymbolicLink());
   assert.is((await ask('DELETE', 'a/b')).status, 204);
   assert.equal(await readdir(at('a')), []);
-  const trash = `.nbos-trash-${process.getuid!()}`;
+  const trash = OUTSIDE;
   const deleted = (await readdir(at(trash))).find((name) => name.endsWith('-b'));
   assert.is(await readFile(at(`${trash}/${deleted}/text`), 'utf8'), 'text');
   // Where version 0.2.0 kept it.
@@ -219,7 +224,7 @@ test("a large directory is not deleted with the system's data in it, and expires
 test('a timer removes deleted directories after a week', async () => {
   await http.stop();
   http = await served({ limits: { trashCheckMs: 20 } });
-  const trash = at(`.nbos-trash-${process.getuid!()}`);
+  const trash = at(OUTSIDE);
   const recent = `${Date.now() - 6 * 86_400_000}-recent`;
   await mkdir(join(trash, recent), { recursive: true });
   await mkdir(at('old/inner'), { recursive: true });
@@ -229,16 +234,27 @@ test('a timer removes deleted directories after a week', async () => {
 });
 
 test('a directory goes to another trash where the first one cannot be used', async () => {
-  const trash = `.nbos-trash-${process.getuid!()}`;
-  for (const name of ['a/b/c/d', 'a/b/e/f', 'a/g/h/i/j'])
+  const trash = TRASH;
+  for (const name of ['a/b/c/d', 'a/b/e/f', 'a/g/h/i/j', 'x/y'])
     await mkdir(at(name), { recursive: true });
+  await writeFile(at('../keys/trash'), 'no directory');
+  await ask('DELETE', 'x');
+  assert.equal(await readdir(http.folder), ['a']);
+  assert.is((await restore((await trashed())[0].path)).status, 200);
+  assert.equal(await readdir(at('x')), ['y']);
+  await rm(at(`../${trash}`), { recursive: true });
+  await writeFile(at(`../${trash}`), 'no directory');
   await writeFile(at(trash), 'no directory');
   await ask('DELETE', 'a/b/c');
-  assert.match((await readdir(at(`a/${trash}`))).join(), /^\d+-c$/);
+  assert.match((await readdir(at(`a/${trash}`))).sort().join(), /^\.gitignore,\d+-c$/);
+  await writeFile(at('a/password'), 'secret');
+  await ask('DELETE', 'a/password');
+  execFileSync('git', ['init', '-q'], { cwd: at('a') });
+  assert.is(`${execFileSync('git', ['status', '--short'], { cwd: at('a') })}`, '');
   await rename(at(`a/${trash}`), at('a/moved'));
   await symlink('moved', at(`a/${trash}`));
   await ask('DELETE', 'a/g/h/i');
-  assert.match((await readdir(at(`a/g/${trash}`))).join(), /^\d+-i$/);
+  assert.match((await readdir(at(`a/g/${trash}`))).sort().join(), /,\d+-i$/);
   await writeFile(at(`a/b/${trash}`), 'no directory');
   await ask('DELETE', 'a/b/e');
   assert.match((await readdir(at('a/b'))).sort()[0]!, /^\.nbos-deleted-\d+-e$/);
@@ -376,7 +392,7 @@ test('deleted files go to the trash, and come back without replacing anything', 
     'b',
     'c',
   ]);
-  assert.equal(await readdir(at(`.nbos-trash-${process.getuid!()}`)), []);
+  assert.equal(await readdir(at(OUTSIDE)), ['.gitignore']);
   assert.is((await restore('a/n.ipynb')).status, 404);
 });
 
@@ -386,7 +402,51 @@ test('a trash with more files than a folder may list is still emptied', async ()
     await ask('DELETE', `${name}`);
   }
   assert.is((await http.ask('/nbos/trash', { method: 'DELETE' })).status, 204);
-  assert.equal(await readdir(at(`.nbos-trash-${process.getuid!()}`)), []);
+  assert.equal(await readdir(at(OUTSIDE)), ['.gitignore']);
+});
+
+test('nothing of a deleted file stays in the workspace', async () => {
+  await mkdir(at('data/old'), { recursive: true });
+  for (const name of ['good.csv', 'broken.csv', 'old/a.csv'])
+    await writeFile(at(`data/${name}`), '1');
+  for (const name of ['broken.csv', 'old']) await ask('DELETE', `data/${name}`);
+  assert.equal(await readdir(http.folder, { recursive: true }), ['data', 'data/good.csv']);
+  assert.is((await trashed()).length, 2);
+});
+
+test('the trash of 0.8.0 is restored where it is, and after its move out of the workspace', async () => {
+  // The server's own check of its trash must not move anything meanwhile.
+  const folder = join(http.folder, '../old');
+  const at = (name: string): string => join(folder, name);
+  const settings = { folder, reached: folder, isShared: false, isContained: false, hidden: [] };
+  const site = new UserFiles({ ...settings, data: at('..') }, () => false);
+  const files = await site.of({ id: 'admin', admin: true });
+  const trashed = () => files.listTrash(50);
+  const now = Date.now();
+  await mkdir(at('data'), { recursive: true });
+  await mkdir(at(`${TRASH}/${now}-folder`), { recursive: true });
+  await writeFile(at(`${TRASH}/${now}-folder/inner`), 'inner');
+  await writeFile(at(`${TRASH}/${now - 1}-a.csv`), 'a');
+  await writeFile(at(`${TRASH}/${now - 2}-without-record`), 'b');
+  await writeFile(at(`data/.nbos-deleted-${now - 3}-c.csv`), 'c');
+  await writeFile(at(`${TRASH}/${now + 1}-first`), 'first');
+  const records: [number, string, string][] = [
+    [now, 'data/folder', ''],
+    [now - 1, 'data/a.csv', ''],
+    [now - 3, 'data/c.csv', 'data'],
+  ];
+  for (const [time, from, holder] of records)
+    await writeFile(at(`${TRASH}/.from-${time}`), JSON.stringify({ from, holder }));
+  await files.restore((await trashed())[0]!.path, 50);
+  const described = async () => (await trashed()).map(({ path: _, ...rest }) => rest);
+  const before = await described();
+  await files.expireTrash(50);
+  assert.equal((await readdir(folder, { recursive: true })).sort(), ['data', 'first']);
+  assert.equal(await described(), before);
+  for (const { path } of await trashed()) await files.restore(path, 50);
+  const names = ['first', 'data/folder/inner', 'data/a.csv', 'without-record', 'data/c.csv'];
+  const texts = await Promise.all(names.map((name) => readFile(at(name), 'utf8')));
+  assert.equal(texts, ['first', 'inner', 'a', 'b', 'c']);
 });
 
 test('a name that is not UTF-8 is copied, archived and deleted with its folder', async () => {

@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { linkSync, readFileSync, statSync, symlinkSync } from 'node:fs';
+import { linkSync, readdirSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -85,6 +85,19 @@ testWithPart(
     assert.is((await files('bob', 'PUT', 'shared/bob.txt', text('still his'))).status, 200);
     symlinkSync('../ann/a.txt', join(site.homes, 'shared/link'));
     assert.is((await files(ann, 'PUT', 'shared/link', text('no'))).status, 404);
+
+    for (const path of ['ann/a.txt', 'shared/root.txt', 'shared/link']) {
+      const { status } = await files('bob', 'GET', `${path}?whole=1`);
+      assert.ok(status === 403 || status === 404, `a copy does not read ${path}`);
+    }
+    await files(ann, 'PUT', 'ann/gone.txt', text('gone'));
+    await files(ann, 'DELETE', 'ann/gone.txt');
+    const left = readdirSync(join(site.homes, 'ann'), { recursive: true });
+    assert.not.match(left.join(), /gone|trash/);
+    assert.equal((await site.ask('bob', 'GET', '/nbos/trash')).body, []);
+    const [{ path }] = (await site.ask(ann, 'GET', '/nbos/trash')).body;
+    assert.is((await site.ask(ann, 'POST', '/nbos/trash/restore', { path })).status, 200);
+    assert.is((await files(ann, 'GET', 'ann/gone.txt')).body.content, 'gone');
 
     const { uid, mode } = statSync(join(site.homes, 'cleo'));
     assert.equal([uid, mode & 0o777], [CLEO, 0o700], 'a missing home is made');

@@ -1,12 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page, Route } from 'playwright-core';
 import { suite } from 'uvu';
@@ -207,8 +200,7 @@ check('the trash is shown, restores a file, and is emptied', async () => {
   await ann.getByRole('button', { name: 'Empty the trash' }).click();
   await ann.getByRole('button', { name: 'Delete permanently' }).click();
   assert.is((await emptied).status(), 204);
-  const trash = readdirSync(join(site.work, 'ann')).find((name) => name.startsWith('.nbos-trash'));
-  assert.equal(readdirSync(join(site.work, 'ann', trash!)), []);
+  assert.equal(await (await ann.request.get(`${site.url}/nbos/trash`)).json(), []);
 });
 
 check("the home page has the user's own work, and the dashboard behind a switch", async () => {

@@ -10,6 +10,7 @@ import { locateIn } from '../../kernels/notebook.ts';
 import type { CreateKernel } from '../../kernels/service.ts';
 import { SHARED_FOLDER, type WorkspaceSettings } from '../../users/folders.ts';
 import { findOwnSpecs } from '../own-specs.ts';
+import { accountTrashPlace, provideTrashPlace } from '../trash-places.ts';
 import { Workspace } from '../workspace.ts';
 import {
   type BrokerSettings,
@@ -85,7 +86,8 @@ async function perform(call: Call, settings: WorkspaceSettings, account: Account
     hidden,
     isOfOthers: (top) => !isShared && top !== own,
     hasAccount: true,
-    showsHidden: hasOwnFolder(settings, account),
+    showsHidden: call.isWhole === true || hasOwnFolder(settings, account),
+    trashPlaces: [accountTrashPlace(reached, account)],
     isUnconfined: isUnconfined(settings, account),
   });
   return Reflect.apply(workspace[call.name as keyof Workspace], workspace, call.args);
@@ -98,6 +100,8 @@ async function serve(given: BrokerSettings, account: Account): Promise<void> {
   const canChown = top !== undefined && account.folder !== '';
   // This fails under NFS root squashing, and `checkHome` then tries with the account's own rights.
   const isNew = canChown && (await provideHome(top, given.workspace, account).catch(() => false));
+  // In a workspace that all share, the place would lie among the users' files.
+  if (top !== undefined && !given.isShared) await succeeds(provideTrashPlace(top, account));
   become(account);
   if (isNew) await copySkeleton(given.workspace, account);
   const settings = { ...given, folder: given.workspace, reached: top?.here ?? given.workspace };

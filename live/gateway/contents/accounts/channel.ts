@@ -25,6 +25,8 @@ export interface Call {
   args: unknown[];
   /** the user may access the whole workspace, not only their own and the shared folder */
   seesAll: boolean;
+  /** hidden files are served in any case, for a copy */
+  isWhole?: boolean;
 }
 
 /** The answer of an account's process to the Call with this `id`: a value, or an HTTP error. */
