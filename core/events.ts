@@ -156,8 +156,8 @@ export interface DrainRequested {
   at: number;
   host: number;
   on: boolean;
-  /** The drain waits for pinned kernels instead of moving them without some of their values. */
-  keepsPinned?: true;
+  /** The host's processes are about to end anyway, so `tied` kernels move too. */
+  isLeaving?: true;
 }
 /** Reports that one GPU of a host must no longer be used. Work that runs on the GPU is aborted. */
 export interface DeviceExcluded {
@@ -380,8 +380,8 @@ export interface MoveRequested {
   host: number;
 }
 /**
- * Sets whether a kernel is pinned: the replica that ran its latest cell holds state that cannot
- * move. Cells of a pinned kernel wait up to `pinWaitMs` for that replica.
+ * Sets whether a kernel is pinned: the replica that ran its latest cell holds state that no other
+ * has. Its cells wait for that replica, for up to `pinWaitMs` unless `stays` says more.
  */
 export interface SessionPinned {
   kind: 'session-pinned';
@@ -391,10 +391,10 @@ export interface SessionPinned {
   /**
    * Restricts migration of the replica that ran the latest cell. `preferred`: the policy does not
    * move the replica, but a waiting cell or an operator may. `sticky`: the same, and cells run on
-   * the replica whenever it has room. `required`: nothing moves the replica, and cells wait for it
-   * without the limit `pinWaitMs`.
+   * the replica whenever it has room. `tied`: a move would lose something, so cells and drains wait
+   * without a limit, unless the host is leaving. `required`: the same even then.
    */
-  stays?: 'preferred' | 'sticky' | 'required';
+  stays?: 'preferred' | 'sticky' | 'tied' | 'required';
 }
 /** Reports what a replica's process keeps on its host's GPUs, to correct the scheduler's state. */
 export interface GpusKept {

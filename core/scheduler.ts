@@ -57,6 +57,7 @@ import { settle } from './settle.ts';
 import { gpusMeasured, gpuVacated, observeKept, sessionReset } from './sharing/reports.ts';
 import type { Execution } from './state/execution.ts';
 import { markHost } from './state/marks.ts';
+import { mustStay } from './state/must-stay.ts';
 import type { WaitReport } from './state/plan.ts';
 import { ZERO } from './state/resources.ts';
 import { gpuUseOf, newSession } from './state/session.ts';
@@ -142,7 +143,7 @@ const HANDLERS: Handlers = {
   'session-pinned': (state, { session, pinned, stays }) => {
     const known = state.sessions[session];
     if (known === undefined) return;
-    if (known.stays === 'required' && stays !== 'required') markActive(state, known);
+    if (mustStay(state, known) && stays !== known.stays) markActive(state, known);
     known.pinned = pinned;
     if (known.stays !== stays) known.stays = stays;
   },

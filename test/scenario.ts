@@ -35,7 +35,7 @@ const EVICTIONS = ['trim', 'park', 'end'];
  *   AT adopt SESSION GPUS EXECUTED LAST CONTAINER@HOST=ready|recovering …
  *   AT adopt-run SESSION CELL GPUS REPLICA DEVICES
  *   AT cancel SESSION CELL
- *   AT pin SESSION yes|no [preferred|required]
+ *   AT pin SESSION yes|no [preferred|tied|required]
  *   AT move SESSION REPLICA [HOST]
  *   AT run-failed SESSION
  *   AT yielded|released|replied SESSION

@@ -2,7 +2,7 @@ import { sumMb } from '../core/gpus/usage.ts';
 import { gpusText } from '../core/text.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../live/api/admin-types.ts';
 import { type NamedGpu, type NamedUsage, NO_USAGE } from '../live/api/gpu-usage.ts';
-import { heldReasons } from '../live/log/pins.ts';
+import { knownLosses } from '../live/log/pins.ts';
 import type { HostView, NotebookView, View } from './model/view.ts';
 import { nameOf } from './words.ts';
 
@@ -217,7 +217,7 @@ function sleepsOr(
 function ofKernel(kernel: KernelStatus | undefined) {
   const { stateBytes = 0, idleMs = 0 } = kernel ?? {};
   // A hibernated kernel has already lost the values that could not be saved.
-  const held = kernel === undefined || kernel.state === 'asleep' ? [] : heldReasons(kernel);
+  const held = kernel === undefined || kernel.state === 'asleep' ? [] : knownLosses(kernel);
   return { bytes: stateBytes, idleMs, held };
 }
 

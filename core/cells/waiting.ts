@@ -40,8 +40,7 @@ export function startWaiting(state: State, execution: Execution): void {
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }
   if (session.pinned) {
-    // The cell waits for the replica that holds immovable variables. Retry the cell after
-    // `pinWaitMs`, when another replica may run it.
+    // Retry the cell after `pinWaitMs`, when another replica may run it unless the kernel is tied.
     const at = state.now + state.config.pinWaitMs;
     state.effects.push({ kind: 'set-timer', timer: 'pin', key: execution.session, at });
   }

@@ -331,7 +331,7 @@ export const OPTIONS = {
       unit: 'ms',
       source: 'guess',
       meaning:
-        'how long a cell waits for the last executor of a kernel that holds what cannot be moved',
+        'how long a cell waits for the last executor of a kernel whose last cells are not saved yet',
     },
     retryAborted: {
       default: true,

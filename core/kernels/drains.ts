@@ -6,16 +6,23 @@ import type { Host } from '../state/host.ts';
 import { subscribe, unsubscribe } from '../state/ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
+import { markActive } from './kernel.ts';
 import { drainTarget, prefersToStay, startMove, whyStuck } from './moves.ts';
 
 /** Drains hosts: migrates their replicas to other hosts, then releases them. */
 
 /** Starts or cancels a drain on an operator's request. */
-export function requestDrain(state: State, { host: id, on, keepsPinned }: DrainRequested): void {
+export function requestDrain(state: State, { host: id, on, isLeaving }: DrainRequested): void {
   const host = state.hosts[id];
   if (host === undefined || (host.state !== 'up' && host.state !== 'draining')) return;
   host.drainOrdered = on;
-  if (host.keepsPinned !== keepsPinned) host.keepsPinned = keepsPinned;
+  if (host.isLeaving !== isLeaving) host.isLeaving = isLeaving;
+  // Cells that waited for a tied kernel's replica here may now run on another.
+  if (isLeaving)
+    for (const id of host.containers) {
+      const session = state.sessions[state.containers.get(id)!.session];
+      if (session?.stays === 'tied') markActive(state, session);
+    }
   if (!on) cancelDrain(state, host);
   else if (host.state === 'up') startDrain(state, host);
 }

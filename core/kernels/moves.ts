@@ -190,7 +190,7 @@ export function whyStuck(state: State, session: Session, replica: number): strin
     return 'the replica runs a cell; move it when the cell has ended';
   }
   if (mustStay(state, session) && replica === session.lastReplica && !rests)
-    return 'the replica has the only working copy of a variable; `nbos status` names it';
+    return 'a move would lose something that only its process has; `nbos status` names it';
   return '';
 }
 

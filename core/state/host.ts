@@ -44,7 +44,7 @@ export interface Host {
    */
   drainOrdered: boolean;
   /** see `DrainRequested` */
-  keepsPinned?: true | undefined;
+  isLeaving?: true | undefined;
   readonly spec: ResourceVector;
   /** free resources: the capacity `spec`, less `allocated` and less the excluded GPUs */
   idle: ResourceVector;

@@ -7,6 +7,7 @@ import type { State } from './state.ts';
  */
 export function mustStay(state: State, session: Session): boolean {
   if (session.stays === 'required') return true;
-  const last = session.pinned ? session.replicas[session.lastReplica] : undefined;
-  return last !== undefined && state.hosts[last.host]?.keepsPinned === true;
+  if (session.stays !== 'tied') return false;
+  const last = session.replicas[session.lastReplica];
+  return last !== undefined && state.hosts[last.host]?.isLeaving !== true;
 }

@@ -96,10 +96,9 @@ export interface Session {
    */
   pinned: boolean;
   /**
-   * how firmly the replica that ran the latest cell must stay on its host (see `SessionPinned`);
-   * only the live system sets this
+   * how firmly the replica that ran the latest cell must stay on its host (see `SessionPinned`)
    */
-  stays?: 'preferred' | 'sticky' | 'required' | undefined;
+  stays?: 'preferred' | 'sticky' | 'tied' | 'required' | undefined;
   /** the kernel must not be placed (see `KernelAway`); only the live system sets this */
   isAway?: boolean;
   /** see `SessionOpened`; only the live system sets this */

@@ -174,9 +174,10 @@ export interface Replica {
   /**
    * Ends the process and starts none by itself; resolves once it has ended. Without `force`,
    * rejects and keeps the process when its last changes cannot be logged and verified. If they
-   * reveal a pin above `keepLevel`, keeps the process and resolves with a report.
+   * reveal a pin above `keepLevel`, keeps the process and resolves with a report. Here and in
+   * `stop`, the user's exit handlers run only if the user has shut the kernel down (`isClosed`).
    */
-  rest(force?: boolean, keepLevel?: number): Promise<StateReport | undefined>;
+  rest(force?: boolean, keepLevel?: number, isClosed?: boolean): Promise<StateReport | undefined>;
   /**
    * If this replica ran the latest cell, commits all of its process's variables to the log,
    * including those on GPUs, and checks that another process can load them.
@@ -205,7 +206,7 @@ export interface Replica {
   /**
    * Ends the replica. 'leave' keeps its log and files, as on agent shutdown; 'purge' deletes them.
    */
-  stop(how: 'leave' | 'purge'): Promise<void>;
+  stop(how: 'leave' | 'purge', isClosed?: boolean): Promise<void>;
 }
 
 /**

@@ -287,8 +287,14 @@ export class Admin {
     return this.#moved(kernel, from, index);
   }
 
-  async sleep(id: string, { force = false }: SleepRequest): Promise<void> {
-    await this.#options.controlPlane.lifecycle.hibernate(this.#known(id), force);
+  /** `asker` is a user's id. A loss that somebody else has forced stops the owner's next cell. */
+  async sleep(id: string, { force = false }: SleepRequest, asker?: string): Promise<void> {
+    const kernel = this.#known(id);
+    await this.#options.controlPlane.lifecycle.hibernate(
+      kernel,
+      force,
+      asker === kernel.meta.userId,
+    );
   }
 
   fork(id: string, user: User, request: ForkRequest): Promise<ForkAnswer> {
@@ -321,10 +327,10 @@ export class Admin {
     throw new NbosError('request-invalid', `no host is called ${id}`, '`nbos hosts` lists them.');
   }
 
-  drainHost(id: string, keepsPinned = false): HostStatus {
+  drainHost(id: string): HostStatus {
     const { controlPlane } = this.#options;
     const host = this.#knownHost(id);
-    controlPlane.drains.begin(host, keepsPinned);
+    controlPlane.drains.begin(host);
     return hostStatus(controlPlane, host);
   }
 
@@ -467,7 +473,7 @@ export class Admin {
     return { kernel: kernel.id, replica, from: from.host, to: now.host };
   }
 
-  async recover(id: string, { from }: RecoverRequest): Promise<RecoverAnswer> {
+  async recover(id: string, { from }: RecoverRequest, asker?: string): Promise<RecoverAnswer> {
     const { controlPlane } = this.#options;
     const known = controlPlane.table.get(id);
     if (from === FROM_STORE && known === undefined) {
@@ -479,18 +485,19 @@ export class Admin {
       from === FROM_STORE
         ? await controlPlane.recover.fromStore(kernel)
         : await controlPlane.recover.from(kernel, this.#member(kernel, from));
+    if (asker === kernel.meta.userId) kernel.notices.accept('all');
     return { ...recovered(kernel, member), ...this.#shortage(kernel) };
   }
 
   /** Continues a kernel that waits for its host from the store. Its owner may ask for this too. */
-  async stopWaiting(id: string): Promise<RecoverAnswer> {
+  async stopWaiting(id: string, asker?: string): Promise<RecoverAnswer> {
     if (this.#known(id).life.awaited === undefined)
       throw new NbosError(
         'change-refused',
         `kernel ${id} does not wait for a host`,
         '`nbos status` shows its state.',
       );
-    return this.recover(id, { from: FROM_STORE });
+    return this.recover(id, { from: FROM_STORE }, asker);
   }
 
   async fault(request: FaultRequest): Promise<void> {

@@ -13,11 +13,15 @@ import { GRACE_PERIOD } from '../log/grace-period.ts';
 const MIB = 1024 * 1024;
 
 const SLEEP = {
-  hibernateAfterMin: [60, 'idle time until a kernel hibernates; 0: never', OR_ZERO],
+  hibernateAfterMin: [
+    60,
+    'idle time until a kernel on a rented machine hibernates, if it would lose nothing; 0: never',
+    OR_ZERO,
+  ],
   keepAwakeDays: [
-    3,
-    'on fixed hosts, replaces hibernateAfterMin: a kernel hibernates when its host is short of memory, or after this idle time; 0: off',
-    { type: 'number', min: 0 },
+    -1,
+    'on fixed hosts, a kernel that would lose nothing hibernates when memory is short, or after this idle time; -1: no time limit; 0: use hibernateAfterMin instead',
+    { type: 'number', min: -1 },
   ],
   hibernatePinnedAfterMin: [
     0,

@@ -247,6 +247,18 @@ export interface StartEntry {
    * How long the gateway waits for the executor's unresponsive host before giving up on the cell.
    */
   patience?: GracePeriod;
+  losses?: StartLosses;
+}
+
+/** What the gateway knows of losses since the user's last cell. A new loss stops the cell. */
+export interface StartLosses {
+  /** Sentences on the losses that no host knows of, such as cells that the store lacked. */
+  texts: readonly string[];
+  /**
+   * What must not stop the cell, because the user has asked for it or an error has reported it:
+   * the `pins` of the process that has ended, or `all` that differs.
+   */
+  accepted?: 'pins' | 'all' | undefined;
 }
 
 /**

@@ -155,6 +155,9 @@ const SHAPES: Readonly<Record<LogEntryType, Shape>> = {
     firstOutput: optional(isCount),
     startedAt: optional(isDuration),
     patience: optional((gracePeriod) => hasShape(gracePeriod, GRACE_PERIOD_SHAPE)),
+    losses: optional((losses) =>
+      hasShape(losses, { texts: (texts) => areAll(texts, isText), accepted: optional(isText) }),
+    ),
   },
   yield: { ...CELL, gpus: optional(isCount), why: optional(isText) },
   state: {

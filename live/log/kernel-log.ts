@@ -60,8 +60,8 @@ export interface Applied {
 
 /**
  * The state machine of one kernel's Raft log: the same entries give the same state on every
- * replica. It holds the cell queue and the saved variables, of which each replica's Python process
- * is only a cache.
+ * replica. It holds the cell queue and the saved variables. Its pins say what only the executor's
+ * process has.
  */
 export class KernelLog {
   meta: KernelMeta | undefined;

@@ -4,6 +4,7 @@ import {
   graphHolders,
   heldReasons,
   isExcluded,
+  knownLosses,
   lagOf,
   type Pin,
   type PinFields,
@@ -36,17 +37,31 @@ export function lossesOf(state: Held): string[] {
     return [...new Set(values.map(({ name }) => (name === '*' ? ALL_CHANGES : name)))];
   };
   const lag = lagOf(state);
+  const unsaved = new Set(state.unreplicated.map(({ name }) => name));
+  const others = pinsOf(state)
+    .filter(({ kind, variable }) => !['lag', 'unrecorded'].includes(kind) && !unsaved.has(variable))
+    .map(({ reason }) => reason);
   return [
     lag && `Also lost, since the saved state lagged: ${lag}.`,
     listed('Lost with the process, in whole or in part', names(false)),
+    others.length > 0 ? `A new process also differs in this: ${firstFew(others, '; ')}.` : '',
     listed('Still unavailable', names(true)),
   ].filter(Boolean);
 }
 
 /** Lists the variables and activities that would be lost if the process ended, or returns ''. */
 export function allHeldBy(state: Held): string {
+  return shortList(heldReasons(state));
+}
+
+/** As `allHeldBy`, with the caveats. */
+export function allKnownLosses(state: Held): string {
+  return shortList(knownLosses(state));
+}
+
+function shortList(reasons: readonly string[]): string {
   // Shorten "socket of type socket".
-  return firstFew(heldReasons(state), '; ').replace(/\b(\w+) of type \1\b/g, '$1');
+  return firstFew(reasons, '; ').replace(/\b(\w+) of type \1\b/g, '$1');
 }
 
 /**

@@ -4,12 +4,12 @@ import type { Delta, Unreplicated } from './entries.ts';
 
 interface PinRules {
   /**
-   * What ending the process would mean. `loss`: state is lost, so the kernel neither hibernates nor
-   * moves unless it is forced to. `caveat`: all variables are saved, but their copies may differ,
-   * so the kernel is not moved by choice. `none`: the agent can save the rest on demand.
+   * What ending the process would mean. `loss`: a value or an activity is lost. `caveat`: all
+   * variables are saved, but a new process would differ. With either, the kernel neither hibernates
+   * nor moves unless it is forced to. `none`: the agent can save the rest on demand.
    */
   readonly cost: 'loss' | 'caveat' | 'none';
-  /** A host that is short of memory ends kernels with lower numbers first. No pin counts as 0. */
+  /** A host that is about to run out of memory ends lower numbers first. No pin counts as 0. */
   readonly keepLevel?: number;
   /**
    * Sort key for lists shown to users; 0 by default. Variables come before threads, because users
@@ -43,6 +43,12 @@ const RULES = {
   opaque: { cost: 'caveat', keepLevel: 1, listedAt: 4 },
   /** A module, package or mapped file has changed since the process loaded it. */
   changed: { cost: 'caveat', keepLevel: 2, listedAt: 3 },
+  /** A function has cached results that cannot be saved. */
+  cache: { cost: 'caveat', keepLevel: 2, listedAt: 3 },
+  /** A cell has made a call that may have set a library up, and that is not repeated. */
+  setting: { cost: 'caveat', keepLevel: 2, listedAt: 3 },
+  /** Other state of the process, such as the ids of objects or a library's private counter. */
+  state: { cost: 'caveat', keepLevel: 2, listedAt: 4 },
 } as const satisfies Record<string, PinRules>;
 
 export type PinKind = keyof typeof RULES;
@@ -170,7 +176,7 @@ export function keepLevelOf(state: PinFields): number {
   return pinsOf(state).reduce((max, pin) => Math.max(max, rulesOf(pin).keepLevel ?? 0), 0);
 }
 
-/** Describes each thing that would be lost if the process ended. Caveats are no losses. */
+/** Describes each value or activity that would be lost if the process ended. Omits caveats. */
 export function heldReasons(state: Held): string[] {
   const values = withoutCaveats(state).unreplicated.filter(({ isGone }) => !isGone);
   const all = new Set([
@@ -183,6 +189,16 @@ export function heldReasons(state: Held): string[] {
 /** Describes the first thing that would be lost if the process ended, or returns ''. */
 export function heldBy(state: Held): string {
   return heldReasons(state)[0] ?? '';
+}
+
+/** Describes everything that keeps the process: `heldReasons`, and then the caveats. */
+export function knownLosses(state: Held): string[] {
+  return [...heldReasons(state), ...caveatsOf(state)];
+}
+
+/** Whether a move would lose something. The user has agreed to lose what `nbos.exclude` names. */
+export function isTied(state: PinFields): boolean {
+  return pinsOf(state).some((pin) => rulesOf(pin).cost !== 'none');
 }
 
 /** The variables with a tensor that is saved without its autograd graph, such as the last loss. */

@@ -1,3 +1,5 @@
+import { readField } from '../jupyter/fields.ts';
+import { bytesOf } from '../jupyter/headers.ts';
 import type { AbortReason } from './entries.ts';
 import type { DecidedCell } from './summaries.ts';
 
@@ -19,9 +21,18 @@ export function isFailure(content: string): boolean {
   }
 }
 
+/** The error of a cell that did not run after a loss. Keep in sync with the helper's stop.py. */
+const STATE_CHANGED = 'StateChanged';
+
+/** Whether the content of an execute_reply says that a loss has stopped the cell. */
+export function isStoppedByLoss(content: string): boolean {
+  return content.includes(STATE_CHANGED) && readField(bytesOf(content), 'ename') === STATE_CHANGED;
+}
+
 /** Whether this outcome of a kernel's first cell keeps the waiting cells from running. */
 export function stopsQueue({ entry, goesOn }: Outcome): boolean {
-  if (goesOn) return false;
+  // `stop_on_error: false` is about the cell's own errors. The cells behind would meet the loss.
+  if (goesOn) return entry.type === 'end' && isStoppedByLoss(entry.reply.content);
   return entry.type === 'end'
     ? isFailure(entry.reply.content)
     : !STOPS_NOTHING.has(entry.entry.reason);

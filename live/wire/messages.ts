@@ -57,7 +57,15 @@ export type GatewayRequest =
       pooled: string;
     }
   /** Ends the replica's kernel process, but keeps its Raft log; see `Replica.rest`. */
-  | { t: 'rest-replica'; kernel: string; member: number; force?: boolean; keepLevel?: number }
+  | {
+      t: 'rest-replica';
+      kernel: string;
+      member: number;
+      force?: boolean;
+      keepLevel?: number;
+      /** The user has shut the kernel down, so its exit handlers run. */
+      isClosed?: true;
+    }
   /**
    * Saves the log's current state to the store. Answered once the log records the
    * save. Fails with the store's error, or if the host has no store.

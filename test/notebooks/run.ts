@@ -41,18 +41,18 @@ interface Kernel {
 class Side {
   seconds = 0;
   readonly #workspace: string;
-  readonly #open: () => Promise<Kernel>;
+  readonly #open: (name: string) => Promise<Kernel>;
 
-  constructor(workspace: string, open: () => Promise<Kernel>) {
+  constructor(workspace: string, open: (name: string) => Promise<Kernel>) {
     this.#workspace = workspace;
     this.#open = open;
   }
 
-  async run({ cells }: Notebook): Promise<Shown[]> {
+  async run({ name, cells }: Notebook): Promise<Shown[]> {
     // `.nbos` is the system's own.
     for (const file of readdirSync(this.#workspace).filter((each) => each !== '.nbos'))
       rmSync(join(this.#workspace, file), { recursive: true, force: true });
-    const kernel = await this.#open();
+    const kernel = await this.#open(name);
     const shown: Shown[] = [];
     const from = performance.now();
     for (const code of cells) {
@@ -84,20 +84,29 @@ async function openPlain(server: StockServer): Promise<Kernel> {
 interface Moves {
   moved: number;
   pinned: number;
+  /** For each notebook that could not move before some cell: the first reason. */
+  readonly tied: Map<string, string>;
 }
 
-async function openMoving(system: System, moves: Moves): Promise<Kernel> {
+async function openMoving(system: System, moves: Moves, name: string): Promise<Kernel> {
   const { client, id } = await system.notebook();
   await system.until('all replicas are ready', async () => {
     const { replicas } = await system.kernel(id);
     return replicas.length === 3 && replicas.every(({ process }) => process === 'ready');
   });
-  let [last, wasPinned] = ['', false];
+  let last = '';
+  let lastPins: string[] = [];
   const ran = async (): Promise<void> => {
     const { executor, pinned } = await system.kernel(id);
+    // The check before a move may find a pin that the status did not show yet.
+    const pin = lastPins[0] ?? pinned[0];
     if (last !== '' && executor !== last) moves.moved++;
-    else if (wasPinned) moves.pinned++;
-    [last, wasPinned] = [executor, pinned.length > 0];
+    else if (last !== '' && pin !== undefined) {
+      moves.pinned++;
+      if (!moves.tied.has(name)) moves.tied.set(name, pin);
+    }
+    last = executor;
+    lastPins = pinned;
   };
   const close = async (): Promise<void> => {
     client.close();
@@ -110,15 +119,12 @@ async function openMoving(system: System, moves: Moves): Promise<Kernel> {
 interface Sleeps {
   /** The reason of each refusal, or '' if the kernel hibernated. */
   readonly refusals: string[];
-  /** Whether a new site would have ended its last process only for memory. */
-  hasCaveat: boolean;
 }
 
 async function openHibernating(system: System, sleeps: Sleeps): Promise<Kernel> {
   const { client, id } = await system.notebook();
   const ran = async (count: number, isLast: boolean): Promise<void> => {
     if (count % SLEEP_EVERY !== 0 && !isLast) return;
-    sleeps.hasCaveat = (await system.kernel(id)).pinned.length > 0;
     const signal = AbortSignal.timeout(CELL_MS);
     const request = { method: 'POST', body: '{}', signal };
     const answer = await system.fetch(`/nbos/kernels/${id}/sleep`, request);
@@ -136,11 +142,10 @@ function sleepsText(all: readonly Sleeps[]): string {
   const atEnd = all.filter(({ refusals }) => refusals.at(-1) === '');
   const always = all.filter(({ refusals }) => refusals.every((each) => each === ''));
   const share = ((100 * atEnd.length) / all.length).toFixed(0);
-  const forMemory = atEnd.filter(({ hasCaveat }) => hasCaveat).length;
   const slept = cells.filter((each) => each === '').length;
   return [
     `${atEnd.length} of ${all.length} notebooks (${share} %) can hibernate at their end`,
-    `${forMemory} of those only for memory; ${always.length} could at every attempt`,
+    `${always.length} could at every attempt`,
     `${slept} of ${cells.length} attempts to hibernate succeeded`,
   ].join('\n');
 }
@@ -168,23 +173,24 @@ async function compared(all: readonly Notebook[], known: readonly Known[]): Prom
     : ['--hosts', '3', '--replicas', '3', '--store', 'none'];
   if (MOVES) words.push('--move-every-cell');
   const system = await System.up([...words, '--python', PYTHON, '--workspace', workspace]);
-  const moves: Moves = { moved: 0, pinned: 0 };
+  const moves: Moves = { moved: 0, pinned: 0, tied: new Map() };
   const plain = new Side(workspace, () => openPlain(server));
   const sleeps: Sleeps[] = [];
-  const moving = new Side(workspace, () =>
-    HIBERNATES ? openHibernating(system, sleeps.at(-1)!) : openMoving(system, moves),
+  const moving = new Side(workspace, (name) =>
+    HIBERNATES ? openHibernating(system, sleeps.at(-1)!) : openMoving(system, moves, name),
   );
   const found: Difference[] = [];
   const notes: string[] = [];
   try {
     for (const notebook of all) {
-      sleeps.push({ refusals: [], hasCaveat: false });
+      sleeps.push({ refusals: [] });
       const [expected, shown] = [await plain.run(notebook), await moving.run(notebook)];
       notes.push(...shown.flatMap((each) => each.notes));
       const different = differences(notebook, expected, shown, known);
       const { length } = notebook.cells;
       console.log(`${notebook.name}: ${length - different.length} of ${length} cells`);
       for (const difference of different) console.log(told(difference));
+      if (moves.tied.has(notebook.name)) console.log(`  stayed: ${moves.tied.get(notebook.name)}`);
       for (const refusal of new Set(sleeps.at(-1)!.refusals))
         if (refusal !== '') console.log(`  stayed awake: ${refusal}`);
       found.push(...different);
@@ -219,7 +225,9 @@ async function run(words: readonly string[]): Promise<boolean> {
   const share = ((100 * (cells - found.length)) / cells).toFixed(1);
   const quiet = `${silent.length} in silence (${unknown.length} of them unknown)`;
   const [still, moved] = seconds.map((each) => `${each.toFixed(0)} s`);
-  const movesText = `${moves.moved} ran on another host than the one before, ${moves.pinned} stayed with what cannot move`;
+  const free = all.length - moves.tied.size;
+  const movesText = `${moves.moved} ran on another host than the one before, ${moves.pinned} stayed with what cannot move
+${free} of ${all.length} notebooks (${((100 * free) / all.length).toFixed(0)} %) can move before every cell`;
   const ratio = (seconds[1] / seconds[0]).toFixed(2);
   const other = HIBERNATES ? 'hibernate' : MOVES ? 'move' : 'stay';
   console.log(`

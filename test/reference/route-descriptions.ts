@@ -144,7 +144,7 @@ const SYSTEM: Descriptions = {
   'GET /nbos/status': { summary: 'Hosts, and the kernels you may see', returns: 'SystemStatus' },
   'POST /nbos/join': { summary: 'Keys and site file for an invited host', body: JOIN_REQUEST },
   'POST /nbos/hosts/{id}/drain': {
-    summary: 'Take out of service; with `?pinned=keep`, pinned kernels stay',
+    summary: 'Take out of service; kernels that a move would harm stay',
     returns: 'HostStatus',
   },
   'POST /nbos/hosts/{id}/enable': { summary: 'Return to service', returns: 'HostStatus' },

@@ -208,6 +208,9 @@ class WithHelper(Plain):
     def run(self, code, count):
         helper, self.notes = self.handlers.HELPER, []
         helper.cell, helper.is_watched = {'record': 'cell', 'count': count}, True
+        # The comparison needs every cell to run, so notes report what a move has lost.
+        helper.is_users_cell = True
+        self.handlers.take_given({'accepted': 'all'})
         self.handlers.prepare_cell(helper.cell)
         result = {}
 

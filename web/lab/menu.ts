@@ -112,7 +112,7 @@ function actions(lab: Lab, status: NotebookStatus, change: Change): Command[] {
     if (variables.pin === '') return change({ hibernate: true });
     const { button } = await lab.showDialog({
       title: 'Hibernate this kernel?',
-      body: `This cannot be saved, and would be lost: ${variables.pin}`,
+      body: `A new process would differ in this: ${variables.pin}`,
       buttons: [lab.Dialog.cancelButton(), lab.Dialog.warnButton({ label: 'Hibernate' })],
     });
     if (button.accept) await change({ hibernate: 'force' });

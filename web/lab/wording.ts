@@ -129,6 +129,6 @@ function pinSentences(pin: string, state: NotebookStatus['state']): string[] {
   if (state === 'hibernated') return [`Lost in hibernation: ${pin}.`];
   return [
     `Pinned to its host: ${pin}.`,
-    'This works as usual, and keeps the kernel awake. It is lost if the kernel must move.',
+    'This works as usual, and keeps the kernel awake on its host. A crash loses it.',
   ];
 }

@@ -11,7 +11,7 @@ const SAVE_FIRST = 'Have the owners save their results, then run nbos sleep --fo
 /** What a restart of the agent would mean for a kernel whose process is in that state. */
 const AT_RESTART: Record<SavingState, 'safe' | 'too-early' | 'loss'> = {
   saved: 'safe',
-  caveats: 'safe',
+  caveats: 'loss',
   unverified: 'safe',
   incomplete: 'safe',
   verifying: 'too-early',

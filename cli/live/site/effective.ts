@@ -235,7 +235,7 @@ function warnIfUnused(
   warnIfNeverUsed(name, value, warn);
   if (name in FAIR_SHARE_OPTIONS && !takesTurns && !isDefaultOf(name, value))
     warn(name, 'has no effect unless users take turns, as under the policy shared');
-  if (value && name === 'keepAwakeDays' && cluster.elastic !== undefined)
+  if (Number(value) > 0 && name === 'keepAwakeDays' && cluster.elastic !== undefined)
     warn(name, 'has no effect on a site that releases hosts');
   if (value && cluster.store === NONE && ['forgetAfterDays', 'keepDeletedDays'].includes(name))
     warn(name, 'has no effect without a store');

@@ -206,6 +206,8 @@ export interface CellRun {
    * time. If absent, saving has no time limit.
    */
   budget?: { readonly leastMs: number; readonly share: number };
+  /** Losses that the helper cannot find by itself; see docs/reference/helper-protocol.md. */
+  losses?: object | undefined;
   request: SubmitEntry;
 }
 

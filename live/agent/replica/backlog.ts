@@ -1,9 +1,11 @@
 import { inBackground } from '../../async/background.ts';
+import { LAST_WORDS } from '../../exit-diagnosis.ts';
 import { isUnnamed } from '../../log/delta.ts';
-import type { CellTimings } from '../../log/entries.ts';
+import type { CellTimings, StartEntry } from '../../log/entries.ts';
 import { shortagePins } from '../../log/losses.ts';
-import { heldBy, lagOf, pinFields, pinReason } from '../../log/pins.ts';
+import { knownLosses, lagOf, pinFields, pinReason } from '../../log/pins.ts';
 import type { KernelDevices } from '../gpu/kernel-devices.ts';
+import type { CellRun } from '../kernel/runtime.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
 import type { GpuParameters } from '../supervisor/runner.ts';
@@ -56,22 +58,21 @@ export class Backlog {
   get held(): string {
     const { table, verifier } = this.#deps;
     const unreplicated = table.log.unreplicated.filter(({ name }) => !isUnnamed(name));
-    return heldBy({ ...pinFields(table.log), unreplicated }) || verifier.problem;
+    return knownLosses({ ...pinFields(table.log), unreplicated })[0] ?? verifier.problem;
   }
 
   /** Builds the Python helper's parameters for a cell: its GPUs, and when to save its changes. */
-  forCell(gpus: readonly number[], earlierNotes: readonly string[]): GpuParameters {
+  forCell(gpus: readonly number[], notes: readonly string[]): GpuParameters {
     const { limits, changes } = this.#deps;
     if (!this.#lags) this.#lagsSince = undefined;
     // The other half of the share is for saves that are overdue.
     const budget = { leastMs: limits.saveWithCellMs, share: limits.saveShare / 2 };
-    return { ...this.#forGpus(gpus, earlierNotes), ...(changes.mayLag && { budget }) };
+    return { ...this.#forGpus(gpus, notes), ...(changes.mayLag && { budget }) };
   }
 
-  #forGpus(gpus: readonly number[], earlierNotes: readonly string[]): GpuParameters {
+  #forGpus(gpus: readonly number[], notes: readonly string[]): GpuParameters {
     const { devices, limits } = this.#deps;
     const { devices: shown, ...spare } = devices.shown(gpus);
-    const notes = [...earlierNotes, ...this.#lostCells()];
     if (devices.open === undefined && notes.length === 0) return { devices: shown };
     const copyBytes = devices.copyMb * Math.max(1, shown.length) * MB;
     const sharing = devices.open && {
@@ -90,13 +91,26 @@ export class Backlog {
     this.#exit ||= exit;
   }
 
-  #lostCells(): string[] {
-    const { lostCells } = this.#deps.changes;
-    if (lostCells === '') return [];
-    const cause = this.#exit && ` The cause: ${this.#exit}.`;
-    return [
-      `the kernel's process ended before it had saved ${lostCells}. Run from there again.${cause}`,
-    ];
+  /** What the helper must know of losses, to stop the user's next cell. Undefined if nothing. */
+  lossesFor({ losses }: StartEntry): CellRun['losses'] {
+    const { changes, table } = this.#deps;
+    const { decided, replacedAt, meta } = table.log;
+    const { lostCells, lostUnrecorded } = changes;
+    const pinned = [
+      lostCells &&
+        `the kernel's process ended before it had saved ${lostCells}. Run from there again.${this.#exit && ` The cause: ${this.#exit}.`}`,
+      lostUnrecorded && `changes since the last saved cell are lost, because ${lostUnrecorded}.`,
+    ].filter(Boolean);
+    const isAfterUndo = replacedAt > 0 && decided.at(-1)?.at === replacedAt;
+    const given = {
+      ...(pinned.length > 0 && { pinned }),
+      ...(losses?.texts.length && { others: losses.texts }),
+      ...(isAfterUndo && { accepted: 'pins' }),
+      ...(losses?.accepted && { accepted: losses.accepted }),
+      ...(meta?.visits && { isPerCell: true }),
+      ...(this.#exit !== '' && lostCells === '' && { exit: this.#exit.split(LAST_WORDS)[0] }),
+    };
+    return Object.keys(given).length > 0 ? given : undefined;
   }
 
   /** Whether cells are not saved, in a kernel whose saves give way to its user. */

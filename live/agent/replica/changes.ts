@@ -5,7 +5,16 @@ import { inBackground } from '../../async/background.ts';
 import { filesOf, mergeDeltas } from '../../log/delta.ts';
 import type { Delta, StateEntry } from '../../log/entries.ts';
 import { shortagePins } from '../../log/losses.ts';
-import { isPinned, lagOf, lagThrough, NO_PINS, pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import {
+  isPinned,
+  isTied,
+  lagOf,
+  lagThrough,
+  NO_PINS,
+  pinFieldsOf,
+  pinReason,
+  pinsOf,
+} from '../../log/pins.ts';
 import type { KernelRuntime } from '../kernel/runtime.ts';
 import type { Group } from '../raft/group.ts';
 import type { Logger } from '../raft/options.ts';
@@ -79,6 +88,8 @@ export class Changes {
   #lastCollect: KernelRuntime['lastCollect'];
   #at: number | undefined;
   #asking = false;
+  /** The last process for which `tick` has looked whether the log's pins are its own. */
+  #checkedIn = 0;
   /** Whether the previous check since the last cell took more than its share of the CPU. */
   #wasCostly = false;
   /** The cells that were not saved when the last cell ended here, and the process that ran them. */
@@ -107,6 +118,12 @@ export class Changes {
     const { table, process } = this.#deps;
     const cells = lagOf(table.log);
     return cells === this.#lag.cells && process.generation === this.#lag.generation ? '' : cells;
+  }
+
+  /** Why the last cell's changes were not recorded, if the process that had them has ended. */
+  get lostUnrecorded(): string {
+    const { table, process } = this.#deps;
+    return process.generation === this.#lag.generation ? '' : pinReason(table.log, 'unrecorded');
   }
 
   /** Whether the kernel's saving may lag behind its cells, even without state on a GPU. */
@@ -190,6 +207,11 @@ export class Changes {
    */
   tick(isIdle: boolean, collect: () => Promise<boolean>): void {
     const { now, process, table, limits, log, kernel } = this.#deps;
+    if (isIdle && process.isCurrent && this.#checkedIn !== process.generation) {
+      this.#checkedIn = process.generation;
+      // The pins of an earlier process must not keep this one, or make its cells wait.
+      if (process.generation !== this.#lag.generation && isTied(table.log)) this.#at = now();
+    }
     if (this.#at === undefined || now() < this.#at || this.#asking) return;
     if (!isIdle || process.state !== 'ready') return;
     this.#at = undefined;
@@ -257,9 +279,11 @@ export class Changes {
    * that their changes are lost. The new process does not know of them, and would clear the list.
    */
   #withLostCells(delta: Delta): Delta {
-    if (this.lostCells === '') return delta;
-    const lag = pinsOf(this.#deps.table.log).filter(({ kind }) => kind === 'lag');
-    return { ...delta, ...pinFieldsOf([...lag, ...pinsOf(delta)]) };
+    if (this.lostCells === '' && this.lostUnrecorded === '') return delta;
+    const lost = pinsOf(this.#deps.table.log).filter(
+      ({ kind }) => kind === 'lag' || kind === 'unrecorded',
+    );
+    return { ...delta, ...pinFieldsOf([...lost, ...pinsOf(delta)]) };
   }
 
   /** Commits, in the background, the changes that a running cell has saved. */

@@ -734,7 +734,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const isWanted = (): boolean => {
       const isSamePause = this.#log.open.size === 0 && this.#log.nextAttempt === nextAttempt;
       const isSameProcess = this.#process.generation === generation && devices.kept() !== undefined;
-      const isSafe = this.#backlog.held === '' && keepLevelOf(this.#log) === 0;
+      const isSafe = this.#backlog.held === '';
       return !this.#dead && isSamePause && isSameProcess && isSafe && now() < until;
     };
     const save = async (): Promise<boolean> =>
@@ -768,6 +768,7 @@ export class KernelReplica implements Replica, GroupMachine {
   async rest(
     force = false,
     keepLevel = Number.POSITIVE_INFINITY,
+    isClosed = false,
   ): Promise<StateReport | undefined> {
     const keeps = this.#isExecutor && !this.#meta.visits;
     if (keeps && this.#cell === undefined) {
@@ -782,7 +783,7 @@ export class KernelReplica implements Replica, GroupMachine {
       if (keepLevelOf(this.#log) > keepLevel) return this.#reporter.state();
     }
     this.#options.preloader?.forget(this.kernel);
-    await this.#supervisor.rest();
+    await this.#supervisor.rest(isClosed && this.#isExecutor);
     return undefined;
   }
 
@@ -898,7 +899,7 @@ export class KernelReplica implements Replica, GroupMachine {
       for (let time = 0; time < fault.times; time++) this.#faults.push('yield');
   }
 
-  async stop(how: 'leave' | 'purge'): Promise<void> {
+  async stop(how: 'leave' | 'purge', isClosed = false): Promise<void> {
     const { store, blobs, outputs } = this.#options;
     if (how === 'leave') await this.#flushLast();
     this.#dead = true;
@@ -907,7 +908,7 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#options.preloader?.forget(this.kernel);
     await Promise.all([
       this.#group.stop(),
-      this.#supervisor.stop(how === 'purge'),
+      this.#supervisor.stop(isClosed && this.#isExecutor),
       this.#verifier.stop(),
       this.#successor.close(),
     ]);

@@ -191,7 +191,7 @@ export class Replicas {
    * Hibernates a replica: ends its process and keeps its log. Does nothing if this host's replica
    * now has a different Raft member id.
    */
-  rest({ kernel, member, force, keepLevel }: RequestOf<'rest-replica'>) {
+  rest({ kernel, member, force, keepLevel, isClosed }: RequestOf<'rest-replica'>) {
     return this.#work.run(kernel, async () => {
       const replica = this.#replicas.get(kernel);
       if (replica?.member !== member) return undefined;
@@ -201,7 +201,7 @@ export class Replicas {
         // Forget the status last sent, so that the next heartbeat reports the process as ready.
         this.#told.delete(kernel);
       };
-      const kept = await replica.rest(force, keepLevel).catch(async (error: unknown) => {
+      const kept = await replica.rest(force, keepLevel, isClosed).catch(async (error: unknown) => {
         await stayAwake();
         throw error;
       });
@@ -228,7 +228,7 @@ export class Replicas {
       const replica = this.#replicas.get(kernel);
       if (replica !== undefined && replica.member !== member) return;
       if (!closed) await this.#setAside(kernel, successor);
-      await this.#purge(kernel).finally(() => closed && this.#deps.saver?.ended(kernel));
+      await this.#purge(kernel, closed).finally(() => closed && this.#deps.saver?.ended(kernel));
     });
   }
 
@@ -538,7 +538,7 @@ export class Replicas {
     }
   }
 
-  async #purge(kernel: string): Promise<void> {
+  async #purge(kernel: string, isClosed = false): Promise<void> {
     const { store, blobs, options } = this.#deps;
     const replica = this.#replicas.get(kernel);
     this.#replicas.delete(kernel);
@@ -549,7 +549,7 @@ export class Replicas {
     this.#replied.delete(kernel);
     this.#replicated.delete(kernel);
     try {
-      await replica?.stop('purge');
+      await replica?.stop('purge', isClosed);
       await store.remove(kernel);
       await blobs.remove(kernel);
       await rm(join(options.folder, 'outputs', kernel), { recursive: true, force: true });

@@ -84,7 +84,7 @@ const MAX_ROUNDS = 3;
 /** Ids of the helper's own bookkeeping, which changes too often to start a verification. */
 const UNVERIFIED = new RegExp(
   '^ambient:(history-\\d+|imports|import-folders|last-outputs|told|un(tested|repeated)|' +
-    'verification|start-path|versions|changed-files|caveats|links)$',
+    'verification|start-path|versions|changed-files|caveats|links|losses)$',
 );
 const UNITS_PER_REQUEST = 200;
 const MAX_DOUBLINGS = 4;

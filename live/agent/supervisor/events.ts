@@ -13,10 +13,10 @@ export type SupervisorEvent =
    * `wake` starts a process at once. `needed` does so only if the replica is hibernated or has
    * failed to start too often. `rest` ends the process until one is needed.
    */
-  | { kind: 'wake' | 'needed' | 'rest' }
+  | { kind: 'wake' | 'needed' }
   /** A cell is waiting for this replica, so cap the delay before its process is restarted. */
   | { kind: 'hurry' }
-  | { kind: 'stop'; isGraceful: boolean }
+  | { kind: 'rest' | 'stop'; isGraceful: boolean }
   | { kind: 'started' }
   /**
    * The kernel's process has exited (`died`, which is reported to the gateway), or has failed to

@@ -40,6 +40,10 @@ function runStage(context: Context, cell: Cell, phase: Preparing): Next {
       if (!facts.isLoaded) return { to: 'load' };
       return state.lease === undefined ? 'count' : 'open';
     case 'count': {
+      // In a Python kernel, the helper stops the cell, and adds what it finds itself.
+      const lost = cell.start.losses?.texts.join(' ');
+      if (lost && context.replica.log().meta?.language !== 'python')
+        return void reject(context, `${lost} To go on, run the cell again`);
       const command = commandOf(context, cell);
       if (command !== undefined) return { to: 'command', command };
       if (!phase.isUndoPrepared && (isFromGuest(cell.submit) || context.replica.hasKeptToVerify()))
@@ -136,7 +140,7 @@ export function prepared(context: Context, task: Task, phase: Preparing, result:
     note(
       context,
       'CUDA or a library has started without a GPU in this kernel, and only a new process can find one. ' +
-        `That would lose ${context.replica.held()}. Delete it, and the next cell has its GPU.`,
+        `That would lose ${context.replica.held()}. Delete it, or run nbos sleep --force, and the next cell has its GPU.`,
     );
 }
 
@@ -194,7 +198,7 @@ function replaceForOtherGpus(context: Context, cell: Cell): void {
     reject(
       context,
       `CUDA has started with ${own} GPU in this kernel, and a new process for more would lose ` +
-        `${replica.held()}. Delete that in a cell that begins with "# nbos: gpus=${own}"`,
+        `${replica.held()}. Delete that in a cell that begins with "# nbos: gpus=${own}", or give it up with nbos sleep --force`,
     );
   else if (ledger.hasDeadGpu())
     replaceProcess(context, { is: 'damaged', why: 'its GPU has failed' });

@@ -88,7 +88,7 @@ export function hurry(context: Context): void {
   failure.restartAt = Math.min(failure.restartAt, soon);
 }
 
-/** Ends the process and starts no other. A graceful end flushes files that the user left open. */
+/** Ends the process and starts no other. Only a graceful end runs the user's exit handlers. */
 export function retire(context: Context, mode: 'resting' | 'stopped', isGraceful: boolean): void {
   const { state } = context;
   if (state.mode !== 'stopped') state.mode = mode;

@@ -31,7 +31,10 @@ export interface SupervisorDependencies extends ProcessDependencies {
    * Returns the object that saves variables. It is fetched lazily because it needs the supervisor's
    * process, and so is created after the supervisor.
    */
-  saving(): Saving & { forCell(gpus: readonly number[], notes: readonly string[]): GpuParameters };
+  saving(): Saving & {
+    forCell(gpus: readonly number[], notes: readonly string[]): GpuParameters;
+    lossesFor(start: StartEntry): CellRun['losses'];
+  };
   /** Creates a runtime without starting it. */
   make(mayUsePrewarmed: boolean, events: KernelEvents): KernelRuntime;
   readonly runCommand: TaskParts['runCommand'];
@@ -192,9 +195,9 @@ export class Supervisor {
   }
 
   /** Ends the process, and starts no other until one is needed. Idempotent. */
-  async rest(): Promise<void> {
+  async rest(isGraceful: boolean): Promise<void> {
     this.process.retire();
-    this.send({ kind: 'rest' });
+    this.send({ kind: 'rest', isGraceful });
     await this.#ended;
   }
 
@@ -333,6 +336,7 @@ export class Supervisor {
         request: cell.submit,
         maxStallMs: cell.fence.pauseAfterMs,
         ...gpus,
+        losses: this.#deps.saving().lossesFor(cell.start),
         ...(isOnDemand(cell) && { cards: { ...gpus.cards, onDemand: true } }),
         ...(isReturn(cell.submit) && { cards: { ...gpus.cards, isUnseen: true } }),
       });

@@ -43,7 +43,7 @@ function record(context: Context, event: SupervisorEvent): void {
       hurry(context);
       break;
     case 'rest':
-      retire(context, 'resting', true);
+      retire(context, 'resting', event.isGraceful);
       break;
     case 'stop': {
       const isGraceful = event.isGraceful && state.cell?.suspendedAt === undefined;

@@ -31,7 +31,7 @@ export interface UndoPlan {
  * modules and packages, which no undo takes back.
  */
 const NEVER_UNDONE =
-  /^ambient:(history-\d+|told|untested|unrepeated|start-path|versions|own-modules|changed-files|caveats|links)$/;
+  /^ambient:(history-\d+|told|untested|unrepeated|start-path|versions|own-modules|changed-files|caveats|links|losses)$/;
 /**
  * Ids of saved interpreter settings that can be undone in a live process, because loading an old
  * version fully overwrites a newer one. Loading any other setting only adds to what is there.

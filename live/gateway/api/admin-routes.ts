@@ -208,7 +208,11 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
       path: '/nbos/kernels/:id/sleep',
       handle: async (context) => {
         const kernel = own(context);
-        await admin.sleep(kernel, await readJson(context, SLEEP, limits.bodyBytes));
+        await admin.sleep(
+          kernel,
+          await readJson(context, SLEEP, limits.bodyBytes),
+          context.get('user').id,
+        );
         return context.body(null, 204);
       },
     },
@@ -223,7 +227,7 @@ function hostRoutes({ admin }: AdminParts): Route[] {
     handle: async (context) => {
       const id = context.req.param('id') ?? '';
       if (verb !== 'drain') return context.json(await admin[`${verb}Host`](id));
-      return context.json(admin.drainHost(id, context.req.query('pinned') === 'keep'));
+      return context.json(admin.drainHost(id));
     },
   }));
 }
@@ -239,7 +243,7 @@ function recoverRoute({ admin, service, limits }: AdminParts): Route {
       const named = context.req.param('id') ?? '';
       const kernel = wanted.from === 'store' ? named : ownKernel(service, context).id;
       const { createMs } = limits;
-      const recovering = admin.recover(kernel, wanted);
+      const recovering = admin.recover(kernel, wanted, context.get('user').id);
       return context.json(await within(recovering, createMs, () => tooLate('recover', createMs)));
     },
   };
@@ -250,7 +254,7 @@ function stopWaitingRoute({ admin, service, limits: { createMs } }: AdminParts):
     method: 'POST',
     path: '/nbos/kernels/:id/stop-waiting',
     handle: async (context) => {
-      const recovering = admin.stopWaiting(ownKernel(service, context).id);
+      const recovering = admin.stopWaiting(ownKernel(service, context).id, context.get('user').id);
       return context.json(await within(recovering, createMs, () => tooLate('recover', createMs)));
     },
   };

@@ -23,6 +23,7 @@ import {
   type QueueEnding,
 } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import { mustKeepProcess } from '../kernels/lifecycle/verification.ts';
 import { cellKey } from '../kernels/line.ts';
 import { fairShareFieldsOf } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
@@ -30,6 +31,7 @@ import type { Allowance } from './allowance.ts';
 import { executionOf, isSuspended, submittedAtOf } from './core-terms.ts';
 import { CellGpuTypes } from './gpu-type.ts';
 import { claimForHost } from './host-claim.ts';
+import { lossesToStart } from './loss-stop.ts';
 import { needFor } from './on-demand.ts';
 import type { Prompts } from './prompts.ts';
 import type { Proposals } from './proposals.ts';
@@ -184,12 +186,14 @@ export class Cells {
     const waits = cell !== undefined && !couldContinueElsewhere(hosts, kernel, cell, host);
     const patience = waits ? ENDLESS_GRACE : gracePeriodOf(limits.patienceLeastMs);
     if (cell !== undefined) cell.patience = patience;
+    const losses = cell && lossesToStart(kernel, cell);
     const claim =
       cell && claimForHost(loop.core.state, executionOf(loop, cell), this.#options.table);
     return {
       ...start,
       ...(claim && { claim }),
       ...(loop.core.state.sharesGpus && start.devices.length > 0 && { isAssigned: true }),
+      ...(losses && { losses }),
       startedAt: Date.now(),
       patience,
     };
@@ -298,14 +302,15 @@ export class Cells {
     else
       void flushed.then(() => {
         if (cell.ticket !== ticket) return;
-        if (kernel.isUnverified && kernel.running === undefined) this.#keepExecutor(kernel, cell);
+        const mustKeep = mustKeepProcess(kernel, this.#options.loop.core.state);
+        if (mustKeep && kernel.running === undefined) this.#keepExecutor(kernel, cell);
         else placed();
       });
   }
 
   /**
-   * Returns the cell to the scheduler, because running it on another replica would lose the only
-   * working copy of a variable. If the scheduler picks another replica a second time, the current
+   * Returns the cell to the scheduler, because running it on another replica would lose something
+   * that only its process has. If the scheduler picks another replica a second time, the current
    * executor cannot run the cell, so the cell is rejected.
    */
   #keepExecutor(kernel: LiveKernel, cell: Cell): void {
@@ -418,7 +423,8 @@ export class Cells {
     const { restoring, isPerCell } = kernel;
     const { lastFailure } = kernel.life;
     const isBegun = isPerCell && reason === 'rejected-attempts' && lastFailure !== '';
-    const isKept = reason === 'rejected-attempts' && kernel.isUnverified;
+    const isKept =
+      reason === 'rejected-attempts' && mustKeepProcess(kernel, this.#options.loop.core.state);
     const usual = isKept ? whyKept(kernel) : `${reason}: ${REASONS[reason]}`;
     const why = restoring || isBegun ? lastFailure : usual;
     const refusal = status === 'rejected' ? `${why}; nothing of it ran` : '';
@@ -597,10 +603,10 @@ export class Cells {
   }
 }
 
-function whyKept({ original, saving }: LiveKernel): string {
+function whyKept({ members, executor, holds, saving }: LiveKernel): string {
   return (
-    `${original!.host} cannot run this cell, and the kernel cannot leave that host ` +
-    `(${saving.reason}). Ask for fewer GPUs, or give the variable up with \`nbos sleep --force\``
+    `${members.get(executor)!.host} cannot run this cell, and the kernel cannot leave that host ` +
+    `(${holds || saving.reason}). Ask for fewer GPUs, or give that up with \`nbos sleep --force\``
   );
 }
 

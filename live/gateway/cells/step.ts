@@ -1,5 +1,5 @@
 import type { AbortEntry, LogEntry, SubmitEntry } from '../../log/entries.ts';
-import { isFailure, STOPS_NOTHING } from '../../log/queue-stop.ts';
+import { isFailure, STOPS_NOTHING, stopsQueue } from '../../log/queue-stop.ts';
 import type { Occurrence } from '../core-loop.ts';
 import {
   type Cell,
@@ -435,7 +435,7 @@ function decided(line: Line, cell: Cell, event: Of<'decided'>, now: number): Cel
   line.executed++;
   const missedInterrupt =
     cell.stopsQueue && entry.timings.runMs < BRIEF_MS && !isFailure(entry.reply.content);
-  const fails = isFailure(entry.reply.content) && stopsOnError(cell.submit);
+  const fails = stopsQueue({ entry, goesOn: !stopsOnError(cell.submit) });
   const after: CellEffect[] = line.isPerCell ? [{ kind: 'save' }] : ended(cell, now);
   if (missedInterrupt) return [INTERRUPTED, ...after];
   return fails ? [STOPPED, ...after] : after;

@@ -6,7 +6,6 @@ import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
 import { workOf } from '../../api/job-types.ts';
 import { streamNote } from '../../jupyter/headers.ts';
 import { type WaitKind, withKind } from '../../jupyter/notes.ts';
-import type { AbortReason } from '../../log/entries.ts';
 import { lossesInSleep } from '../../log/losses.ts';
 import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -17,15 +16,22 @@ import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { awayNotice } from '../kernels/lifecycle/away.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import { concernsJobs, isWarning, noticeText } from '../kernels/pending-notices.ts';
+import {
+  concernsJobs,
+  isWarning,
+  type KernelNotice,
+  noticeText,
+} from '../kernels/pending-notices.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
+import { lossesAfter } from './loss-stop.ts';
 import { waitReason } from './wait-reason.ts';
 
 const POLL_MS = 500;
-const PROCESS_LOST: readonly AbortReason[] = ['executor-died', 'host-lost', 'fenced'];
 const SLOW_START = 'On a busy server, that can take some minutes.';
 const WAITS_FOR_PIN = 'It cannot use other GPUs, because its process must stay: ';
+const RELEASES_PIN =
+  'To release it, interrupt this cell. Then close, delete or reload that, or give it up with nbos sleep --force.';
 
 /** Why a cell waits. `lead` makes a sentence of it where nothing else says that the cell waits. */
 interface Wait {
@@ -169,9 +175,7 @@ export class WaitNotices {
 
   /** Call before a cell's reply. Takes back the notice about a silent host, if the cell has one. */
   ended(kernel: LiveKernel, cell: Cell): void {
-    // The error of a cell that has ended with its process names the losses.
-    if (cell.decision?.type === 'abort' && PROCESS_LOST.includes(cell.decision.entry.reason))
-      kernel.notices.forgetHeld();
+    this.#warn(kernel, cell, lossesAfter(kernel, cell));
     // A short cell can end before a poll has seen that its wait is over.
     if (cell.decision?.type === 'end' && this.#said.get(cell)?.kind === 'waiting')
       this.#sayStarted(kernel, cell);
@@ -207,9 +211,7 @@ export class WaitNotices {
         const message = notice(kernel.id, headerOf(cell), id, noticeText(each), false);
         this.#delivery.broadcast(kernel, message, cell.cell);
       }
-      const text = all.filter(isWarning).map(noticeText).join('');
-      if (text !== '')
-        this.#delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
+      this.#warn(kernel, cell, all.filter(isWarning));
     }
     if (notices.hasSlept && isInteractive(cell.submit)) {
       const lost = ['', ...lossesInSleep(kernel.report)].join(' ');
@@ -222,6 +224,13 @@ export class WaitNotices {
       this.#woke.set(cell, text);
     }
     notices.slept(false);
+  }
+
+  #warn(kernel: LiveKernel, cell: Cell, notices: readonly KernelNotice[]): void {
+    const shown = notices.filter((each) => !kernel.isJob || concernsJobs(each));
+    const text = shown.map(noticeText).join('');
+    if (text !== '')
+      this.#delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
   }
 
   #sayStarted(kernel: LiveKernel, cell: Cell): void {
@@ -311,7 +320,8 @@ export class WaitNotices {
       return { lead: '', why: 'the kernel is waking up from hibernation.' };
     if (execution?.state === 'gpu-wait') {
       const { mustStay, awaitsOwnGpus } = this.#core.whyWaits(execution);
-      const pin = mustStay && kernel.holds ? `${WAITS_FOR_PIN}${kernel.holds}.` : undefined;
+      const pin =
+        mustStay && kernel.holds ? `${WAITS_FOR_PIN}${kernel.holds}. ${RELEASES_PIN}` : undefined;
       // The cell can only use its process's GPUs, so its position in the queue is irrelevant.
       if (awaitsOwnGpus)
         return because("another notebook's cell runs on the GPUs of this kernel's process.", pin);

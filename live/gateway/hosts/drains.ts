@@ -7,10 +7,10 @@ import type { LiveHost } from './hosts.ts';
 
 const FILE = 'drained-hosts.json';
 const IDS = z.array(z.string()).readonly();
-const DRAINED = z.object({ v: z.literal(1), hosts: IDS, keepingPinned: IDS.optional() });
+const DRAINED = z.object({ v: z.literal(1), hosts: IDS });
 
-/** Takes all drained hosts, and those among them whose drain waits for pinned kernels. */
-export type OnDrained = (hosts: readonly string[], keepingPinned: readonly string[]) => void;
+/** Takes all drained hosts. */
+export type OnDrained = (hosts: readonly string[]) => void;
 
 /**
  * Hosts that an operator has drained. The scheduler empties and releases them, and drains them
@@ -19,7 +19,6 @@ export type OnDrained = (hosts: readonly string[], keepingPinned: readonly strin
  */
 export class Drains {
   readonly #ids = new Set<string>();
-  readonly #keepingPinned = new Set<string>();
   readonly #leaving = new Set<string>();
   readonly #loop: CoreLoop;
   readonly #onChanged: OnDrained;
@@ -43,23 +42,19 @@ export class Drains {
   }
 
   /** Restores the drained hosts after a gateway restart. */
-  recall(ids: readonly string[], keepingPinned: readonly string[] = []): void {
-    for (const id of keepingPinned) this.#keepingPinned.add(id);
+  recall(ids: readonly string[]): void {
     for (const id of ids) this.#ids.add(id);
   }
 
-  begin(host: LiveHost, keepsPinned = false): void {
+  begin(host: LiveHost): void {
     this.#ids.add(host.id);
-    if (keepsPinned) this.#keepingPinned.add(host.id);
-    else this.#keepingPinned.delete(host.id);
-    this.#onChanged([...this.#ids], [...this.#keepingPinned]);
+    this.#onChanged([...this.#ids]);
     this.#ask(host, true);
   }
 
   end(host: LiveHost): void {
     this.#ids.delete(host.id);
-    this.#keepingPinned.delete(host.id);
-    this.#onChanged([...this.#ids], [...this.#keepingPinned]);
+    this.#onChanged([...this.#ids]);
     this.#ask(host, false);
   }
 
@@ -88,7 +83,7 @@ export class Drains {
    * when an agent connects from the host again.
    */
   returns(host: LiveHost): void {
-    if (this.#leaving.delete(host.id) && !this.#ids.has(host.id)) this.#ask(host, false);
+    if (this.#leaving.delete(host.id)) this.#ask(host, this.#ids.has(host.id));
   }
 
   /** Drains a host that has come up in the scheduler, if it is marked as drained. */
@@ -100,8 +95,8 @@ export class Drains {
   #ask({ id, number: host }: LiveHost, on: boolean): void {
     if (host === -1) return;
     // The values end with an agent that shuts down, so waiting for their kernels gains nothing.
-    const keepsPinned = this.#keepingPinned.has(id) && !this.#leaving.has(id);
-    this.#loop.post({ kind: 'drain-requested', host, on, ...(keepsPinned && { keepsPinned }) });
+    const isLeaving = this.#leaving.has(id);
+    this.#loop.post({ kind: 'drain-requested', host, on, ...(isLeaving && { isLeaving }) });
   }
 }
 
@@ -114,10 +109,10 @@ export function rememberDrains(folder: string, drains: Drains, log: Logger): OnD
     log.warn(fields, 'hosts out of service are not known'),
   );
   const stored = file.read();
-  drains.recall(stored?.hosts ?? [], stored?.keepingPinned);
-  return (hosts, keepingPinned) => {
+  drains.recall(stored?.hosts ?? []);
+  return (hosts) => {
     try {
-      file.write({ v: 1, hosts, ...(keepingPinned.length > 0 && { keepingPinned }) });
+      file.write({ v: 1, hosts });
     } catch (error) {
       log.warn({ err: error }, 'hosts out of service were not written down');
     }

@@ -13,6 +13,9 @@ const MIN_LONG_IDLE_MS = 600_000;
  */
 const MIN_GAIN_SHARE = 0.5;
 
+/** With less than this share of its reserve available, Linux is about to kill a process. */
+const LAST_RESERVE_SHARE = 0.25;
+
 /** Processes that can end together. */
 export interface Candidate {
   readonly mb: number;
@@ -69,6 +72,22 @@ export function chooseToEnd<Each extends Candidate>(
   const lackingMb = reserveMb - availableMb;
   const gains = sizeOf(idle) >= Math.min(lackingMb, availableMb * MIN_GAIN_SHARE);
   return gains ? fewest(idle, lackingMb) : [];
+}
+
+/**
+ * The candidates that should end although a new process would differ, because Linux would otherwise
+ * kill one without saving it. `ending` are those that end anyway.
+ */
+export function chooseBeforeKill<Each extends Candidate>(
+  { totalMb, availableMb }: MemoryState,
+  candidates: readonly Each[],
+  ending: readonly Candidate[],
+): Each[] {
+  const lackingMb = LAST_RESERVE_SHARE * reserveOf({ totalMb }) - availableMb - sizeOf(ending);
+  const idle = candidates
+    .filter(({ idleMs }) => idleMs >= MIN_IDLE_MS)
+    .sort((a, b) => byEndOrder(placeOf(a), placeOf(b)));
+  return lackingMb > 0 && lackingMb <= sizeOf(idle) ? fewest(idle, lackingMb) : [];
 }
 
 /** Chooses candidates that free `lackingMb`. Spares unneeded candidates, starting from the last. */

@@ -50,7 +50,7 @@ export class TimeLimits {
       else if (!isMoving && !kernel.isNeeded && kernel.life.sleep === 'when-idle')
         notifyLifecycle(kernel, {
           kind: 'sleep-asked',
-          force: kernel.report.verification === 'failed',
+          force: kernel.holds !== '' || kernel.report.verification === 'failed',
         });
     }
   }

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { Periodic } from '../../async/periodic.ts';
-import { allHeldBy } from '../../log/losses.ts';
+import { allKnownLosses } from '../../log/losses.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { Reconciler } from '../cells/reconcile.ts';
@@ -20,6 +20,8 @@ import type { Uses } from '../shared.ts';
 import type { ArchivedKernels } from './archived.ts';
 import { reliefEvents } from './memory-relief.ts';
 import type { Router } from './router.ts';
+
+const FORCE_HINT = 'To hibernate anyway, use nbos sleep --force.';
 
 export interface LifecycleRunnerOptions
   extends Uses<'loop' | 'table' | 'links' | 'log' | 'limits' | 'waiters'> {
@@ -119,7 +121,8 @@ export class LifecycleRunner {
    * once the executor's process has ended and no other is starting. Rejects if it stays awake.
    * @throws NbosError change-refused
    */
-  hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
+  hibernate(kernel: LiveKernel, force: boolean, isByOwner = true): Promise<void> {
+    if (force && isByOwner && whyAwake(kernel) === '') kernel.notices.accept('pins');
     const isDue = !force && kernel.isUnverified && !kernel.isNeeded;
     const verified = isDue ? this.#options.savedFirst.flush(kernel, kernel.executor) : undefined;
     return verified?.then(() => this.#hibernate(kernel, false)) ?? this.#hibernate(kernel, force);
@@ -128,19 +131,20 @@ export class LifecycleRunner {
   #hibernate(kernel: LiveKernel, force: boolean): Promise<void> {
     const why = whyAwake(kernel);
     if (why !== '') throw new NbosError('change-refused', why);
-    const held = allHeldBy(kernel.report);
+    const held = allKnownLosses(kernel.report);
     if ((held !== '' || kernel.isUnverified) && !force)
       throw new NbosError(
         'change-refused',
         `hibernating would lose unsaved state: ${held || kernel.saving.reason}`,
-        'To hibernate anyway, use nbos sleep --force.',
+        FORCE_HINT,
       );
     this.step(kernel, { kind: 'sleep-asked', force });
     const rest = kernel.members.get(kernel.executor)?.rest;
     if (rest?.endingSince === undefined) return this.#untilAsleep(kernel, force);
     return this.until(kernel, () => rest.endingSince === undefined).then(() => {
       if (rest.refusal !== undefined) throw rest.refusal;
-      return this.#untilAsleep(kernel, force, true);
+      // The host keeps the process if its last check finds a caveat.
+      return this.#untilAsleep(kernel, force, rest.isCold || kernel.holds === '');
     });
   }
 
@@ -166,10 +170,14 @@ export class LifecycleRunner {
         'a process of the kernel is still starting, or moving to another host',
         'The kernel hibernates after that, unless a cell runs first.',
       );
-    const held = force ? '' : allHeldBy(kernel.report);
+    const held = force ? '' : allKnownLosses(kernel.report);
     throw (
       kernel.members.get(kernel.executor)?.rest.refusal ??
-      new NbosError('change-refused', `the kernel stays awake: ${held || 'it was used meanwhile'}`)
+      new NbosError(
+        'change-refused',
+        `the kernel stays awake: ${held || 'it was used meanwhile'}`,
+        held && FORCE_HINT,
+      )
     );
   }
 

@@ -1,7 +1,8 @@
-import { keepLevelOf } from '../../log/pins.ts';
+import { heldBy, keepLevelOf } from '../../log/pins.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import {
   type Candidate,
+  chooseBeforeKill,
   chooseToEnd,
   type MemoryState,
   MIN_IDLE_MS,
@@ -11,7 +12,7 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
 import type { View } from '../kernels/lifecycle/context.ts';
 import type { LifeEvent } from '../kernels/lifecycle/events.ts';
-import { STANDBYS_ONLY, siteFollowsMemory } from '../kernels/lifecycle/sleep-cause.ts';
+import { followsMemory, STANDBYS_ONLY } from '../kernels/lifecycle/sleep-cause.ts';
 import { cannotSleep } from '../kernels/lifecycle/status.ts';
 
 /** How long after a process has ended its host's heartbeats may still show its memory as used. */
@@ -34,6 +35,8 @@ interface Pool extends MemoryState {
   /** Absent while no cell needs parking, and for a user's limit, which parking does not use. */
   readonly toPark?: Parking[];
   readonly candidates: Processes[];
+  /** Whether a cell or a job runs in it. Without one, nothing is about to take the last memory. */
+  isGrowing?: boolean;
 }
 
 interface Moment {
@@ -54,13 +57,19 @@ export function reliefEvents(
 ): [LiveKernel, LifeEvent][] {
   const events: [LiveKernel, LifeEvent][] = [];
   const chosen = new Map<LiveKernel, Processes>();
-  for (const pool of siteFollowsMemory(moment.view) ? poolsOf(kernels, hosts, moment) : []) {
-    const movable = pool.candidates.filter(({ keepLevel }) => keepLevel !== PINNED);
-    for (const each of chooseToEnd(pool, movable))
+  for (const pool of poolsOf(kernels, hosts, moment)) {
+    const ending = chooseToEnd(
+      pool,
+      pool.candidates.filter(({ keepLevel }) => keepLevel <= 0),
+    );
+    const lossy = pool.candidates.filter(({ keepLevel }) => keepLevel > 0 && keepLevel !== PINNED);
+    if (pool.isGrowing) ending.push(...chooseBeforeKill(pool, lossy, ending));
+    for (const each of ending)
       if (each.keepLevel >= (chosen.get(each.kernel)?.keepLevel ?? STANDBYS_ONLY))
         chosen.set(each.kernel, each);
     for (const { kernel, host, keepLevel } of chooseToEnd(pool, pool.candidates))
-      if (keepLevel === PINNED) events.push([kernel, { kind: 'memory-withheld', host }]);
+      if (keepLevel > 0 && !ending.some((each) => each.kernel === kernel))
+        events.push([kernel, { kind: 'memory-withheld', host }]);
   }
   for (const kernel of kernels) {
     const { relief } = kernel.life;
@@ -78,7 +87,9 @@ function poolsOf(kernels: readonly LiveKernel[], hosts: readonly LiveHost[], mom
   const poolOf = new Map<string, Pool>();
   const isParkingAwaited = awaitsParking(kernels, moment);
   // Agents on one machine report the same memory, which must be freed only once.
-  const measured = hosts.filter(({ id, memory }) => memory && moment.view.isHeard(id));
+  const measured = hosts.filter(
+    ({ id, memory }) => memory && moment.view.isHeard(id) && followsMemory(moment.view, id),
+  );
   for (const { id, memory } of measured.sort((a, b) => b.memory!.at - a.memory!.at)) {
     const pool = pools.get(memory!.pool) ?? {
       ...memory!,
@@ -124,6 +135,7 @@ function hasJustFailed({ line, activity }: LiveKernel, dateMs: number): boolean 
 function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Moment): void {
   const { host, position, rest, ready } = replica;
   const { now, dateMs, view } = moment;
+  pool.isGrowing ||= kernel.running?.executor === replica.member;
   if (rest.isCold && (rest.endingSince !== undefined || now - (rest.endedAt ?? 0) < SETTLE_MS))
     pool.availableMb += rest.freesMb ?? 0;
   const kept = position?.kept;
@@ -149,7 +161,7 @@ function addProcess(pool: Pool, kernel: LiveKernel, replica: Member, moment: Mom
   const hasRefused = now < kernel.life.sleepAgainAt && !isBeingVerified;
   const isMoving = (view.core.sessions[kernel.session]?.migrations.length ?? 0) > 0;
   if (kernel.isNeeded || hasRefused || isMoving) return;
-  const ownLevel = kernel.holds === '' ? keepLevelOf(kernel.report) : PINNED;
+  const ownLevel = heldBy(kernel.report) === '' ? keepLevelOf(kernel.report) : PINNED;
   const idleMs = dateMs - kernel.activity.lastActivityMs;
   pool.candidates.push({ kernel, host, mb, idleMs, keepLevel: isFront ? ownLevel : STANDBYS_ONLY });
 }

@@ -1,7 +1,7 @@
 import { JOB_SESSION } from '../../api/job-types.ts';
 import { type SavingStatus, savingStatus } from '../../api/saving-status.ts';
 import type { KernelMeta } from '../../log/entries.ts';
-import { heldBy, withoutCaveats } from '../../log/pins.ts';
+import { knownLosses, withoutCaveats } from '../../log/pins.ts';
 import type { StateReport } from '../../wire/messages.ts';
 import type { Cell } from './cell.ts';
 import { Activity, Audience, Routing } from './clients.ts';
@@ -237,7 +237,7 @@ export class LiveKernel {
 
   /** Describes what would be lost if the kernel's processes ended, as last reported; or ''. */
   get holds(): string {
-    return heldBy(this.currentReport);
+    return knownLosses(this.currentReport)[0] ?? '';
   }
 
   get saving(): SavingStatus {

@@ -1,6 +1,6 @@
 import { dayOf } from '../../../core/text.ts';
 import { LAST_WORDS } from '../../exit-diagnosis.ts';
-import { type ShutdownState, shutdownStateName } from '../../log/entries.ts';
+import { type ShutdownState, type StartLosses, shutdownStateName } from '../../log/entries.ts';
 
 /** Something that happened to a kernel between cells, and that its user must learn. */
 export type KernelNotice =
@@ -47,6 +47,19 @@ interface HostsLost {
   lost: readonly number[] | 'all' | 'unknown';
 }
 
+/** The kinds of notice that stop the user's next cell. */
+const LOSSES: readonly KernelNotice['kind'][] = [
+  'site-ended',
+  'new-process',
+  'older-save',
+  'hosts-lost',
+  'left-behind',
+];
+
+function isLoss({ kind }: KernelNotice): boolean {
+  return LOSSES.includes(kind);
+}
+
 /** What to show under a kernel's next cell. */
 export class PendingNotices {
   #all: KernelNotice[] = [];
@@ -57,6 +70,38 @@ export class PendingNotices {
   #holder: (Process & { lost: string; exit?: string }) | undefined;
   /** The last notice about a pin that kept the kernel awake. */
   #toldAwake = '';
+  #accepted: StartLosses['accepted'];
+
+  /** What must not stop the user's next cell. */
+  get accepted(): StartLosses['accepted'] {
+    return this.has('forked') ? 'all' : this.#accepted;
+  }
+
+  /** Call when the user has asked for a loss, or an error has reported it. */
+  accept(what: 'pins' | 'all'): void {
+    if (this.#accepted !== 'all') this.#accepted = what;
+    this.forgetHeld();
+  }
+
+  /** The losses that only the gateway knows of. The new process finds the values left behind. */
+  get lossTexts(): string[] {
+    return this.#all.flatMap((each) =>
+      'text' in each || !isLoss(each) || each.kind === 'left-behind' ? [] : sentencesOf(each),
+    );
+  }
+
+  /** Whether `takeLosses` has anything to do. */
+  get awaitsCell(): boolean {
+    return this.#accepted !== undefined || this.#all.some(isLoss);
+  }
+
+  /** Call when a cell of the user's has run, or a loss has stopped it. */
+  takeLosses(): KernelNotice[] {
+    const losses = this.#all.filter(isLoss);
+    this.#all = this.#all.filter((each) => !isLoss(each));
+    this.#accepted = undefined;
+    return losses;
+  }
 
   /** Whether the kernel has hibernated since its last cell. */
   get hasSlept(): boolean {
@@ -72,6 +117,7 @@ export class PendingNotices {
     this.#isEmptied = true;
     this.#hasSlept = false;
     this.#all = this.#all.filter(({ kind }) => kind !== 'reopened' && kind !== 'forked');
+    this.takeLosses();
     this.forgetHeld();
   }
 
@@ -132,8 +178,13 @@ export class PendingNotices {
     if (this.#hasSlept) this.#all = this.#all.filter(({ kind }) => kind !== 'stayed-awake');
   }
 
+  /** The notices for a cell that starts. Losses stay for its error, unless they are accepted. */
   take(): KernelNotice[] {
-    return this.#all.splice(0);
+    // The cell may start again, as when it asks for a GPU.
+    this.#accepted = this.accepted;
+    const all = this.#all;
+    this.#all = this.#accepted === 'all' ? [] : all.filter(isLoss);
+    return all.filter((each) => !this.#all.includes(each));
   }
 }
 

@@ -33,6 +33,8 @@ class HelperState:
         self.cell = None
         # Whether a person watches that cell, as far as its client tells.
         self.is_watched = False
+        # Whether that request has code and shows its error, unlike those of a frontend itself.
+        self.is_users_cell = False
         # What the last record said of names that cannot be carried, pins and size.
         self.unreplicated = []
         # The `Pin`s of the latest record.

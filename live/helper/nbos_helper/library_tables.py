@@ -12,7 +12,7 @@ import re
 import sys
 import threading
 import types
-from collections import OrderedDict, defaultdict
+from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
@@ -20,8 +20,9 @@ from .class_making import HEAP_TYPE
 from .dict_versions import DictVersions, differing
 from .internals import addresses
 from .naming import EXPORTS, is_installed, is_of_library, module_names, modules_stamp, type_name
-from .problems import MAY_LOSE_SETTINGS, noting
+from .problems import MAY_LOSE_SETTINGS, losing
 from .support import UNWATCHED_MODULES
+from .tested_libraries import TESTED
 
 SETTINGS_NAME = re.compile('setting|config|option|opts|defaults', re.IGNORECASE)
 REGISTRY_NAME = re.compile('regist', re.IGNORECASE)
@@ -29,6 +30,8 @@ CACHE_NAME = re.compile('cache|memo|seen|visited', re.IGNORECASE)
 # The usual name of a class's dict that all instances use as their attributes.
 SHARED_STATE = '_shared_state'
 DICTS = (dict, OrderedDict, defaultdict)
+# By id, because a metaclass can define how its classes are hashed.
+SIZED = frozenset(map(id, (list, set, deque, *DICTS)))
 # Larger dicts are data.
 MOST_ENTRIES = 2_000
 # Tables that are checked together, in C.
@@ -43,7 +46,7 @@ def fingerprint(dicts: tuple) -> int:
 class Table:
     """`address` is the module's name and the attributes that lead from there to the table."""
 
-    __slots__ = ('address', 'entries', 'at_import', 'by_imports', 'is_namespace', 'seen')
+    __slots__ = ('address', 'entries', 'at_import', 'by_imports', 'is_namespace', 'seen', 'sizes')
 
     def __init__(self, address: tuple, entries: dict, is_namespace: bool) -> None:
         self.address = address
@@ -53,6 +56,9 @@ class Table:
         self.by_imports: Mapping = NO_ENTRIES
         self.is_namespace = is_namespace
         self.seen: int | None = None
+        # The lengths of an untested library's containers at its import.
+        self.sizes = NO_ENTRIES if address[0].partition('.')[0] in TESTED else {
+            key: len(value) for key, value in self.at_import.items() if id(type(value)) in SIZED}
 
 
 class Group:
@@ -113,7 +119,7 @@ class LibraryTables:
     def begin_import(self) -> None:
         self.registries = {table: dict.__len__(table.entries) for table in self.registries}
         for callback in self.before_import:
-            with noting(MAY_LOSE_SETTINGS):
+            with losing(MAY_LOSE_SETTINGS):
                 callback()
 
     def end_import(self) -> None:
@@ -282,7 +288,7 @@ def watch_imports(on_begin: Callable[[], None], on_end: Callable[[], None]) -> N
                 if depth[0] == 0:
                     on_begin()
                 depth[0] += 1
-                with noting(MAY_LOSE_SETTINGS):
+                with losing(MAY_LOSE_SETTINGS):
                     self.after = LIBRARIES.around_module(self._name)
 
         def __exit__(self, *raised: object) -> None:
@@ -291,10 +297,10 @@ def watch_imports(on_begin: Callable[[], None], on_end: Callable[[], None]) -> N
                 return
             try:
                 if self.after:
-                    with noting(MAY_LOSE_SETTINGS):
+                    with losing(MAY_LOSE_SETTINGS):
                         self.after()
                 if depth[0] == 1:
-                    with noting(MAY_LOSE_SETTINGS):
+                    with losing(MAY_LOSE_SETTINGS):
                         on_end()
             finally:
                 depth[0] -= 1

@@ -31,6 +31,17 @@ class Problems:
     others: dict[str, str] = {}
     # The cached functions that are in a note of this process.
     uncached: set[str] = set()
+    # The entries of `others` that say what this process has, and a new one may lack.
+    at_risk: set[str] = set()
+    # The entries of `others` for which the previous process had a pin.
+    foreseen: set[str] = {UNCACHED}
+
+    @staticmethod
+    def take_foreseen() -> list[str]:
+        due = {what: error for what, error in Problems.others.items()
+               if error and what in Problems.foreseen}
+        Problems.others.update(dict.fromkeys(due, ''))
+        return [f'{what} ({error}).' for what, error in due.items()]
 
     @staticmethod
     def take_notes() -> list[str]:
@@ -81,3 +92,9 @@ def restoring(name: str, entry: str = '') -> Reporting:
 def noting(consequence: str) -> Reporting:
     """For a step that cannot be tried again. The user gets one note."""
     return Reporting(Problems.others, consequence)
+
+
+def losing(consequence: str) -> Reporting:
+    """As `noting`, for a step that follows state. Its failure also keeps the process."""
+    Problems.at_risk.add(consequence)
+    return noting(consequence)

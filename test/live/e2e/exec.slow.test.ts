@@ -108,7 +108,7 @@ testWithPart(test, missingKernel, 'a namesake in another folder has its own kern
 testWithPart(test, missingKernel, 'says what a new process could not restore', async () => {
   writeFileSync(join(workspace, 'packing.py'), 'import zlib\npacker = zlib.compressobj()\n');
   await works(['exec', 'a.ipynb', 'import packing']);
-  await works(['sleep', 'a.ipynb']);
+  await works(['sleep', '--force', 'a.ipynb']);
   const { stdout, stderr } = await nbos(['exec', 'a.ipynb', 'print(x)']);
   assert.is(stdout, '1\n');
   assert.match(stderr, 'NotebookOS: the import has made `packing.packer` anew');

@@ -116,22 +116,26 @@ onSite(
     await notebook.until(/^incomplete: the changes of cells 2 to 3: the process ended before/);
     assert.is((await site.system.nbos(['sleep', notebook.id])).stderr, '');
     const after = await notebook.run("print(step, 'rows' in dir())");
-    assert.match(after, /1 False\n.*ended before it had saved cells 2 to 3\. Run from there again/);
+    assert.match(
+      after,
+      /^StateChanged: .*\n.*ended before it had saved cells 2 to 3\. Run from there again/,
+    );
     assert.match(after, /The cause: .*SIGKILL/);
     assert.not.match(after, 'GPU');
+    assert.is(await notebook.run("print(step, 'rows' in dir())"), '1 False');
 
     await notebook.run(`step = 5; ${LARGE}`);
     const died = await notebook.run('import colorsys; os.abort()');
-    assert.match(died, /lagged: cell 5\. Kept, as they were before cell 5,.*step/);
+    assert.match(died, /lagged: cell 6\. Kept, as they were before cell 6,.*step/);
 
     await notebook.run(`step = 7; ${LARGE}`);
     await notebook.run('step = 8');
     const refused = await notebook.run('%undo');
-    assert.match(refused, /after \[7\] was not saved whole: the changes of cell 7 were not saved/);
-    assert.match(refused, /The last whole state before it is the one after \[4\]: %undo 4/);
-    assert.match(await notebook.run('%undo 4'), /Removed: rows\./);
+    assert.match(refused, /after \[8\] was not saved whole: the changes of cell 8 were not saved/);
+    assert.match(refused, /The last whole state before it is the one after \[5\]: %undo 5/);
+    assert.match(await notebook.run('%undo 5'), /Removed: rows\./);
     assert.is(await notebook.run('print(step)'), '1');
-    assert.match(await notebook.run('%undo 8'), /Restored: /);
+    assert.match(await notebook.run('%undo 9'), /Restored: /);
     assert.is(await notebook.run('print(step, len(rows))'), '8 50000');
   },
 );

@@ -77,6 +77,10 @@ testWithPart(test, missingKernel, 'a value that hangs on load blocks no other', 
   await client.run(HANGING_VALUE);
   await sleep();
   writeFileSync(join(workspace, 'down'), '');
+  assert.match(
+    String((await client.run('print(x)')).reply['evalue']),
+    '`link` could not be loaded',
+  );
   assert.is((await client.run('print(x)')).text, '1\n');
   const { reply } = await client.run('link.port');
   assert.match(String(reply['evalue']), /link .*timed out twice.*still saved/);

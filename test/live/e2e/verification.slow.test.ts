@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -134,10 +134,9 @@ withSystem('the only replica is verified before it moves or sleeps', SINGLE, asy
   const write = (name: string) => `_ = open('nets.py', 'w').write('class ${name}: pass')`;
   await client.run(`${write('Net')}\nimport nets\nnet = nets.Net()`);
   assert.ok((await post('sleep')).ok);
-  await client.run(write('Renamed'));
-  assert.ok((await post('sleep')).ok);
-  const { text } = await client.run('pass', { metadata: { cellId: 'a' } });
-  assert.match(text, '`net` could not be loaded in this process');
+  writeFileSync(join(WORKSPACE, 'nets.py'), 'class Renamed: pass');
+  const { reply } = await client.run('pass');
+  assert.match(String(reply['evalue']), '`net` could not be loaded in this process');
   await untilSaving(system, id, 'incomplete');
 });
 

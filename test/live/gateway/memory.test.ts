@@ -17,7 +17,7 @@ import {
 
 const MINUTE_MS = 60_000;
 const DAY_MINUTES = 24 * 60;
-const NEW_SITE = { keepAwakeDays: 3, standbyWarmMin: 0 };
+const NEW_SITE = { standbyWarmMin: 0 };
 const SOCKET = { pinned: ['s: socket'], pinKinds: ['value'] };
 const caveat = (kind: string) => ({ pinned: [`x: ${kind}`], pinKinds: [kind] });
 
@@ -145,36 +145,59 @@ for (const demand of ['waits for a parking', 'has run out of GPU memory'])
     assert.is(asleep(), '100');
   });
 
-scenario('with memory to spare, a kernel hibernates after three days', {}, async () => {
-  const { run } = await notebook(3 * DAY_MINUTES + 1);
-  await notebook(2 * DAY_MINUTES);
-  for (const kind of ['graph', 'opaque', 'changed']) await notebook(9 * DAY_MINUTES, caveat(kind));
-  const pinned = await notebook(9 * DAY_MINUTES, SOCKET);
+scenario('on a fixed host, time alone ends no process', {}, async () => {
+  await notebook(400 * DAY_MINUTES);
+  const pinned = await notebook(400 * DAY_MINUTES, SOCKET);
   await pause(10_000);
-  assert.is(asleep(), '100000');
-  assert.match(await run(), 'It had hibernated because it was idle for 3 days.');
+  assert.is(asleep(), '00');
   assert.not.match(await pinned.run(), 'NotebookOS');
+  kit.agents.memory = undefined;
+  await notebook(400 * DAY_MINUTES);
+  await pause(10_000);
+  assert.is(asleep(), '000', 'nor on one that cannot measure its memory');
 });
 
-scenario('memory is taken in the order of pins, and pinned users are told', {}, async () => {
+const CAVEATS = ['graph', 'opaque', 'changed', 'cache', 'setting', 'state'];
+
+scenario(
+  "an operator's idle time spares every known loss",
+  { limits: { keepAwakeDays: 3 } },
+  async () => {
+    const { run } = await notebook(3 * DAY_MINUTES + 1);
+    await notebook(2 * DAY_MINUTES);
+    for (const kind of CAVEATS) await notebook(9 * DAY_MINUTES, caveat(kind));
+    await notebook(9 * DAY_MINUTES, SOCKET);
+    await pause(10_000);
+    assert.is(asleep(), '100000000');
+    assert.match(await run(), 'It had hibernated because it was idle for 3 days.');
+  },
+);
+
+scenario('a known loss gives way only when a running cell takes the last memory', {}, async () => {
   const pinned = await notebook(90, SOCKET);
   await notebook(80, caveat('changed'));
   await notebook(70, caveat('opaque'));
   await notebook(60, caveat('graph'));
   await notebook(5);
   const oldest = await notebook(50);
-  for (const expected of ['000001', '000011', '001011', '001111', '011111']) {
+  const busy = await notebook(0);
+  for (const expected of ['0000010', '0000110', '0000110']) {
     await leave(900);
     assert.is(asleep(), expected);
   }
   assert.is(oldest.kernel.life.slept?.cause, 'memory');
-  assert.not.match(await pinned.run(), 'NotebookOS');
-
-  pinned.idle(90);
-  await leave(900);
-  assert.is(asleep(), '011111');
+  await leave(100);
+  assert.is(asleep(), '0000110', 'no cell runs');
+  await leave(300);
+  new Client('b').attach(kit.controlPlane, busy.id).run('# nbos: gpus=0\nhang');
+  await pause(10_000);
+  assert.is(asleep(), '0000110', 'Linux kills nothing yet');
+  for (const expected of ['0010110', '0011110', '0111110', '0111110']) {
+    await leave(100);
+    assert.is(asleep(), expected);
+  }
   const { controlPlane } = kit;
-  assert.match(hostStatus(controlPlane, controlPlane.hosts.get('h1')!).note, '900 of 10000 MB');
+  assert.match(hostStatus(controlPlane, controlPlane.hosts.get('h1')!).note, '100 of 10000 MB');
   assert.match(await pinned.run(), /could not hibernate while h1 was short of memory.* s: socket/);
   pinned.idle(90);
   await pause(10_000);
@@ -182,19 +205,20 @@ scenario('memory is taken in the order of pins, and pinned users are told', {}, 
   assert.match(await oldest.run(), 'It had hibernated because h1 was short of memory.');
 });
 
-scenario('a change that the last check finds makes the gateway choose again', {}, async () => {
+scenario('a change that the last check finds keeps the process', {}, async () => {
   const edited = await notebook(90);
-  const old = await notebook(60);
   await notebook(30);
+  const asked = await notebook(0);
   const found = { unreplicated: [], stateBytes: 1, ...caveat('changed') };
-  for (const { id } of [edited, old]) kit.agents.lastChecks.set(id, found);
-  old.idle(4 * DAY_MINUTES);
+  for (const { id } of [edited, asked]) kit.agents.lastChecks.set(id, found);
   await leave(900);
-  assert.is(asleep(), '001');
-  await leave(900);
-  assert.is(asleep(), '011');
-  await kit.controlPlane.lifecycle.hibernate(edited.kernel, false);
-  assert.match(await edited.run(), 'It had hibernated because it was asked to.');
+  assert.is(asleep(), '010');
+  const refusal = await kit.controlPlane.lifecycle.hibernate(asked.kernel, false).catch(String);
+  assert.match(String(refusal), 'x: changed');
+  await pause(10_000);
+  assert.is(asleep(), '010');
+  await kit.controlPlane.lifecycle.hibernate(asked.kernel, true);
+  assert.match(await asked.run(), 'It had hibernated because it was asked to.');
 });
 
 scenario('hosts on one machine free their memory once', { hosts: 3 }, async () => {
@@ -224,15 +248,8 @@ scenario('a kernel that awaits verification gets room for a second process', {},
   await until(() => asleep() === '10', 'the idle one makes room');
 });
 
-scenario('a host that cannot measure its memory keeps the hour', {}, async () => {
-  kit.agents.memory = undefined;
-  const { run } = await notebook(61, caveat('changed'));
-  await until(() => asleep() === '1', 'it sleeps');
-  assert.match(await run(), 'because it was idle for 1 hour.');
-});
-
-scenario('an earlier site keeps the hour', { limits: { keepAwakeDays: 0 } }, async () => {
-  await notebook(61, caveat('opaque'));
+scenario('an operator may choose the hour', { limits: { keepAwakeDays: 0 } }, async () => {
+  await notebook(61);
   await notebook(59);
   const pinned = await notebook(61, SOCKET);
   await leave(100);
@@ -240,12 +257,16 @@ scenario('an earlier site keeps the hour', { limits: { keepAwakeDays: 0 } }, asy
   assert.match(await pinned.run(), /could not hibernate while it was idle.* s: socket/);
 });
 
-scenario('a site that releases hosts keeps the hour', {}, async () => {
-  Object.assign(kit.controlPlane.loop.core.state, {
-    config: { ...kit.controlPlane.loop.core.state.config, fixed: false },
-  });
+scenario("a rented machine's idle hour ends only kernels that lose nothing", {}, async () => {
+  const { state } = kit.controlPlane.loop.core;
+  Object.assign(state, { config: { ...state.config, fixed: false } });
   await notebook(61);
-  await until(() => asleep() === '1', 'it sleeps');
+  for (const kind of CAVEATS) await notebook(61, caveat(kind));
+  await pause(10_000);
+  assert.is(asleep(), '0000000', "the site's own host is fixed");
+  for (const host of state.hosts) delete host.isOwn;
+  await pause(10_000);
+  assert.is(asleep(), '1000000');
 });
 
 scenario('the first cell in a new process names what the old one had', {}, async () => {
@@ -284,23 +305,32 @@ scenario('a kernel with a caveat does not move by choice', { hosts: 3, config: {
   assert.is.not(kernel.executor, first);
 });
 
-const TWO_HOSTS = { hosts: 2, config: { replicas: 1, pinWaitMs: 10_000 } };
+const TWO_HOSTS = { hosts: 2, config: { replicas: 1 } };
 
-for (const report of [SOCKET, caveat('graph')])
-  scenario(`a cell of a kernel with ${report.pinned} finds its GPUs busy`, TWO_HOSTS, async () => {
-    const { kernel, run } = await notebook(0, report);
-    const { host } = kernel.front()!;
-    for (let rival = await notebook(0); ; rival = await notebook(0)) {
-      if (rival.kernel.front()!.host !== host) continue;
-      new Client('r').attach(kit.controlPlane, rival.id).run('# nbos: gpus=2\nhang');
-      await until(() => rival.kernel.running !== undefined, 'the rival runs');
-      break;
-    }
-    const shown = await run();
-    assert.is.not(kernel.front()!.host, host);
-    for (const text of ['its process must stay: s: socket', 'moved to another host. Lost with'])
-      assert.is(shown.includes(text), report === SOCKET, shown);
-  });
+for (const report of [SOCKET, ...CAVEATS.map(caveat)])
+  scenario(
+    `a cell of a kernel with ${report.pinned} waits for its busy host`,
+    TWO_HOSTS,
+    async () => {
+      const { id, kernel, notify } = await notebook(0, report);
+      const { host } = kernel.front()!;
+      for (let rival = await notebook(0); ; rival = await notebook(0)) {
+        if (rival.kernel.front()!.host !== host) continue;
+        new Client('r').attach(kit.controlPlane, rival.id).run('# nbos: gpus=2\nhang');
+        await until(() => rival.kernel.running !== undefined, 'the rival runs');
+        break;
+      }
+      const client = new Client('w').attach(kit.controlPlane, id);
+      const cell = client.run('print 1', { cellId: 'x' });
+      await pause(120_000);
+      assert.is(kernel.waiting().length, 1);
+      const shown = JSON.stringify(client.received);
+      assert.match(shown, `its process must stay: ${report.pinned}. To release it`);
+      notify({});
+      await client.reply(cell);
+      assert.is.not(kernel.front()!.host, host);
+    },
+  );
 
 scenario("at a user's own limit, that user's longest idle kernel hibernates", {}, async () => {
   const all = [await notebook(30), await notebook(20)];

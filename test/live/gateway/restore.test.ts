@@ -71,7 +71,8 @@ test('from an older copy on request: a cell that ran is lost, and what was not s
   const last = client.run('print 1');
   assert.is((await client.reply(last))['status'], 'ok');
   const said = [behind, last].map((id) => client.text(id)).join('');
-  assert.match(said, /^NotebookOS: all hosts that had this kernel are lost/);
+  // The fake agents run every cell, so the gateway itself names the loss at the cell's end.
+  assert.match(said, /^NotebookOS: all hosts that had this kernel are lost/m);
   assert.match(said, /what \[2\] did to them was not saved yet/);
 });
 

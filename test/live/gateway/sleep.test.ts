@@ -221,7 +221,7 @@ scenario('after hibernatePinnedAfterMin a kernel sleeps whatever it holds', asyn
 });
 
 scenario(
-  'a kernel with an autograd graph hibernates when asked, and says what is gone',
+  'a kernel with an autograd graph hibernates only when forced, and says what is gone',
   async () => {
     kit = startKit();
     const id = await create(kit);
@@ -231,7 +231,8 @@ scenario(
     await until(() => kernel.cells.size === 0, 'it is idle');
     const unreplicated = [{ name: 'y', reason: 'graph' }];
     Object.assign(kernel.report, { unreplicated, pinned: ['y: graph'], pinKinds: ['graph'] });
-    await kit.controlPlane.lifecycle.hibernate(kernel, false);
+    assert.throws(() => kit.controlPlane.lifecycle.hibernate(kernel, false), /y: graph/);
+    await kit.controlPlane.lifecycle.hibernate(kernel, true);
     await asleep(id);
     assert.is.not(kernel.saving.state, 'pinned');
     await client.reply(client.run('print 1', { cellId: 'x' }));
@@ -513,7 +514,9 @@ scenario('a kernel sleeps while one of its hosts is lost', async () => {
 scenario(
   'a notebook that was opened lately stays on its hosts, though it ran no cell',
   async () => {
-    const { kernel, client, sleep } = await used({ limits: LONG_TIMEOUTS });
+    const { kernel, client, sleep } = await used({
+      limits: { ...LONG_TIMEOUTS, keepAwakeDays: 3 },
+    });
     await sleep();
     client.attachment!.detach();
     const other = kit.controlPlane.table.get(await create(kit))!;

@@ -3,8 +3,9 @@
 Run by the interpreter whose ipykernel is under test: `python3 kernel_pair.py SCENARIO…` prints
 each scenario with what it gave. A scenario is blocks of a command, its code, `----` and the output:
 
-  cell [silent] [unloadable] [stdin=TEXT] [interrupt=SECONDS]
-                    runs on the executor; its record is applied on the standby
+  cell [silent] [unloadable] [stdin=TEXT] [interrupt=SECONDS] [accepted=none|pins]
+                    runs on the executor; its record is applied on the standby. Without `accepted`,
+                    the user has accepted all losses, so notes report them and the cell runs
   lost              runs on the executor; its record is not applied
   check             runs on the standby, leaves no trace there
   look              the same on the executor
@@ -262,6 +263,8 @@ class Pair:
             self.count += 1
         options = dict(word.split('=') for word in words if '=' in word)
         nbos = {'record': 'c%d' % self.cells, 'count': self.count}
+        accepted = options.get('accepted', 'all')
+        nbos['losses'] = {} if accepted == 'none' else {'accepted': accepted}
         if 'interrupt' in options:
             seconds = float(options['interrupt'])
             # Free-threaded Python would give the timer this thread's context, with its event loop.
@@ -295,7 +298,9 @@ class Pair:
             return 'nothing'
         delta = self.kernels[0].record(name)['delta']
         self.apply(delta)
-        names = [name for unit in delta['units'] for name in unit['names'] or [unit['id']]]
+        # The unit of losses changes with the pins, which `status` shows.
+        names = [name for unit in delta['units'] for name in unit['names'] or [unit['id']]
+                 if name != 'ambient:losses']
         return ' '.join(sorted(names) + ['-' + unit for unit in delta['dropped']])
 
     def verify(self, other):

@@ -56,6 +56,7 @@ comm.get_comm_manager().register_target('train', train)`);
   assert.equal(meanwhile?.pinned, [
     'a callback of a widget is running',
     'asyncio task later is pending',
+    'a new process would not repeat comm.get_comm_manager().register_target()',
   ]);
 });
 

@@ -63,8 +63,8 @@ export class StateExchange {
   }
 
   /** Builds the parameters that the Python helper receives in a cell's execute_request. */
-  askedOf({ count, devices, cards, budget }: CellRun, record: string): object {
-    return { record, count, devices, budget, ...cards, ...this.#again() };
+  askedOf({ count, devices, cards, budget, losses }: CellRun, record: string): object {
+    return { record, count, devices, budget, losses, ...cards, ...this.#again() };
   }
 
   /** Prepares an update for sending, and makes its blobs readable for the process. */

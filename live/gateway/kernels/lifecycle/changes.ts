@@ -1,4 +1,3 @@
-import { mustStay } from '../../../../core/state/must-stay.ts';
 import type { LiveKernel } from '../kernel.ts';
 import type { Change, Member } from '../life.ts';
 import { ask, type Context, notifyCore } from './context.ts';
@@ -6,7 +5,7 @@ import type { Of } from './events.ts';
 import { announce, leave, loseContainer, othersOf, use } from './replica.ts';
 import { awaitsThirdVoter } from './resizing.ts';
 import { newProcessNotice } from './status.ts';
-import { askToVerify } from './verification.ts';
+import { askToVerify, mustKeepProcess } from './verification.ts';
 
 /**
  * Raft membership changes, one at a time per kernel. A replica that the scheduler has dropped stays
@@ -169,11 +168,6 @@ function wouldEndRun(context: Context, target: Member): boolean {
   return executor !== undefined && executor.container !== -1 && replaces(context, target, executor);
 }
 
-/** A move begins when a cell ends, which can be before the agent reports what the cell has left. */
-function needsOriginal({ kernel, view: { core } }: Context): boolean {
-  return kernel.isUnverified || mustStay(core, core.sessions[kernel.session]!);
-}
-
 /**
  * Tells the scheduler that a migration's target replica has joined, once that replica is a Raft
  * voter and its process is ready. If it replaces the process with the original variables, first
@@ -193,8 +187,9 @@ export function reportJoined(context: Context): void {
     }
     replica.catchUp = undefined;
     if (catchUp.container !== container) continue;
-    if (original !== undefined && needsOriginal(context)) {
-      context.kernel.life.lastFailure = `the kernel must keep its process: ${context.kernel.saving.reason}`;
+    // A move begins when a cell ends, which can be before the agent reports what the cell has left.
+    if (original !== undefined && mustKeepProcess(context.kernel, context.view.core)) {
+      context.kernel.life.lastFailure = `the kernel must keep its process: ${context.kernel.holds || context.kernel.saving.reason}`;
       loseContainer(context, replica);
       dismiss(context, replica);
       continue;

@@ -39,7 +39,9 @@ function hibernate(context: Context): void {
   const { kernel } = context;
   const { life, isUnverified } = kernel;
   const { verification } = kernel.report;
-  if (!isUnverified || kernel.isRetained || life.sleep === 'forced') restAll(context);
+  const isLossy = kernel.holds !== '' && kernel.front() !== undefined && !kernel.isRetained;
+  if (life.sleep === 'asked' && isLossy) life.sleep = 'when-idle';
+  else if (!isUnverified || kernel.isRetained || life.sleep === 'forced') restAll(context);
   else if (verification === 'pending') verifyNow(context);
   else if (life.sleep === 'asked') life.sleep = 'when-idle';
   else restAll(context);
@@ -130,7 +132,6 @@ function restAll(context: Context, except?: Member): void {
   const hasRoom = ({ host }: Member): boolean =>
     view.endingOn(host, now - GRACE_MS) < view.limits.sleepsAtOnce;
   if (!isAsked && !warm.every(hasRoom)) return;
-  const force = isRetained || kernel.holds !== '' || life.sleep === 'forced';
   const why = except === undefined ? sleepCause(context) : undefined;
   if (why !== undefined && warm.length > 0) {
     life.slept = { cause: why.cause, reason: why.reason };
@@ -143,7 +144,8 @@ function restAll(context: Context, except?: Member): void {
   for (const replica of warm) {
     if (replica.rest.endingSince !== undefined) continue;
     replica.rest.isCold = true;
-    rest(context, replica, force, why?.keepLevel);
+    if (why?.isForced) rest(context, replica, true);
+    else rest(context, replica, false, why?.keepLevel ?? 0);
   }
 }
 
@@ -157,6 +159,7 @@ export function restEnded(context: Context, { replica, error, answer }: Of<'rest
   if (error !== undefined || answer) replica.rest.isCold = false;
   if (answer) {
     takeStateReport(context, answer);
+    if (life.sleep === 'asked') life.sleep = 'when-idle';
     const text = `a kernel stays awake after all: ${caveatsOf(answer)[0]}`;
     effects.push({ kind: 'log', level: 'info', text });
   }

@@ -106,7 +106,9 @@ export function rest(context: Context, replica: Member, force = false, keepLevel
   announce(context, replica);
   const request = { t: 'rest-replica' as const, kernel: context.kernel.id, member, force };
   const limit = keepLevel === undefined ? {} : { keepLevel };
-  ask(context, host, { ...request, ...limit }, { kind: 'rest-ended', replica });
+  const closed = context.kernel.isRetained &&
+    !context.kernel.meta.wasAbandoned && { isClosed: true as const };
+  ask(context, host, { ...request, ...limit, ...closed }, { kind: 'rest-ended', replica });
 }
 
 /**

@@ -1,5 +1,6 @@
+import type { State } from '../../../../core/state/state.ts';
 import { lostWithProcess } from '../../../log/losses.ts';
-import { caveatsOf, isPinned } from '../../../log/pins.ts';
+import { isPinned, isTied } from '../../../log/pins.ts';
 import type { StateReport } from '../../../wire/messages.ts';
 import type { Occurrence } from '../../core-loop.ts';
 import type { LiveKernel } from '../kernel.ts';
@@ -29,11 +30,26 @@ export function takeStateReport(context: Context, report: StateReport): void {
 export function pinEventOf(kernel: LiveKernel): Occurrence {
   const { session } = kernel;
   const { verification, hasUntested } = kernel.report;
-  const pinned = isPinned(kernel.report) || isBoundToProcess(kernel);
-  const hasCaveats = caveatsOf(kernel.report).length > 0;
-  const wish = hasCaveats ? 'sticky' : hasUntested ? 'preferred' : undefined;
+  const isLossy = wouldLoseInMove(kernel);
+  const pinned = isLossy || isPinned(kernel.report);
+  const wish = isLossy ? 'tied' : hasUntested ? 'preferred' : undefined;
   const stays = verification === 'failed' ? 'required' : wish;
   return { kind: 'session-pinned', session, pinned, ...(stays && { stays }) };
+}
+
+function wouldLoseInMove(kernel: LiveKernel): boolean {
+  return isBoundToProcess(kernel) || (!kernel.isPerCell && isTied(kernel.report));
+}
+
+/**
+ * Whether the process that ran the latest cell is healthy, and has something that no other would.
+ * Asks the kernel's last report, which the scheduler may not have yet.
+ */
+export function mustKeepProcess(kernel: LiveKernel, { containers, hosts }: State): boolean {
+  const executor = kernel.members.get(kernel.executor);
+  if (kernel.isUnverified) return true;
+  const host = hosts[containers.get(executor?.container ?? -1)?.host ?? -1];
+  return executor?.ready === true && host?.isLeaving !== true && wouldLoseInMove(kernel);
 }
 
 /**

@@ -146,7 +146,7 @@ def watching_cards(cls: type, handler: Callable | None) -> Callable | None:
                 return SKIPPED
             if card > 0 and package_of(cls) != 'torch':
                 pickler.findings.remarks.append(
-                    f'values on GPU {card}, which return to the first GPU after a move')
+                    f'values on GPU {card}, which a new process would put on its first GPU')
         return NotImplemented if handler is None else handler(pickler, obj)
 
     return watching

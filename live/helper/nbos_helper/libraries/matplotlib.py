@@ -11,7 +11,7 @@ from ..buffers.memory import PICKLE_PROTOCOL
 from ..kernel import HELPER
 from ..naming import is_of_library, is_plain, loaded
 from ..pickling.calls import with_attributes
-from ..problems import noting
+from ..problems import losing
 from ..process.registries import carry_entries
 from ..support import ABSENT, SERVICE_THREADS, TRANSIENT, adapter, reduces
 
@@ -83,7 +83,7 @@ class MatplotlibSettings:
             return True
         if type(value) is object:
             return False
-        with noting('a setting of matplotlib cannot be saved'):
+        with losing('a setting of matplotlib cannot be saved'):
             pickle.dumps(value)
             return True
         return False

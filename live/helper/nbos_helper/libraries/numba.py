@@ -1,6 +1,7 @@
 """Numba: compiled functions and their random generators."""
 
 import builtins
+import sys
 from typing import Any
 
 from ..internals import read_bytes, write_bytes
@@ -9,6 +10,7 @@ from ..support import ABSENT, COMPARED, adapter, reduces
 from ..wire import make_dispatcher, set_dispatcher
 
 COMPARED['numba.core.dispatcher.Dispatcher'] = ('py_func',)
+FROZEN_ARRAY = 'a global array compiled in, whose later changes a new process would see'
 
 
 @reduces('numba.core.registry.CPUDispatcher')
@@ -17,9 +19,15 @@ def reduce_dispatcher(pickler: Any, dispatcher: Any) -> tuple:
     constants = dict(getattr(vars(dispatcher).get('compile'), 'constants', {}))
     for types, compiled in dispatcher.overloads.items():
         constants.setdefault(str(types), constants_of(compiled))
+    if any(can_change(each) for values in constants.values() for each in values.values()):
+        pickler.findings.remarks.append(FROZEN_ARRAY)
     options = dispatcher._reduce_states()
     state = (constants, options.pop('sigs'), options.pop('can_compile'))
     return make_dispatcher, (type(dispatcher), options), state, None, None, set_dispatcher
+
+
+def can_change(value: Any) -> bool:
+    return isinstance(value, sys.modules['numpy'].ndarray) and value.flags.writeable
 
 
 def constants_of(compiled: Any) -> dict:

@@ -51,6 +51,6 @@ def reduce_engine(pickler: Any, engine: Any) -> tuple:
         return pickler.placeholder('database engine', 'its listeners or options cannot be saved')
     if type(engine.pool) is sys.modules['sqlalchemy.pool'].QueuePool and engine.pool.checkedin():
         pickler.findings.remarks.append(
-            'idle connections, whose temporary tables and settings end with hibernation or a move')
+            'idle connections, whose temporary tables and settings end with the process')
     options = {**options, 'url': engine.url, 'echo': engine.echo}
     return functools.partial(sys.modules['sqlalchemy'].create_engine, **options), ()

@@ -21,10 +21,7 @@ from ..support import (
 )
 from ..wire import IdleWorkers, library_object, library_table, make_torch_generator, set_scheduled
 
-NEW_WORKERS = (
-    'persistent workers: they start anew after a move or hibernation, and then draw other random '
-    'numbers. If your dataset draws any and must repeat exactly, use persistent_workers=False'
-)
+NEW_WORKERS = 'persistent workers, which would draw other random numbers in a new process'
 # Getters that need arguments, ask a device, or tell no setting.
 NO_SETTING = re.compile('backend|device|state|mode$|trace|thread_name|metadata|group|priority')
 PRECISIONS = [('generic', 'all')] + [

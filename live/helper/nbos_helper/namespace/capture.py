@@ -15,6 +15,7 @@ from ..gpu.copies import Copies, calls_cuda, watching_cards
 from ..naming import EXPORTS
 from ..pickling.made_again import leave_in_library
 from ..pickling.native_copies import guarding_memory
+from ..pickling.addresses import HOLDS_ID, has_address
 from ..pickling.opaque import noting_opaque
 from ..pickling.own_dicts import find_shared
 from ..buffers.blobs import NoRoom, Unrecorded
@@ -95,8 +96,6 @@ class Pass:
         self.random_states = RandomStates()
         # ids of tensors that their modules compute again before each use
         self.recomputed = set()
-        # name -> what the user should know of a value that travels
-        self.remarks = {}
 
     def handler_of(self, cls):
         """How objects of a type are taken apart, None for pickle's own way."""
@@ -172,6 +171,7 @@ def capture(user_ns, reached, registry, tracker, limits):
         for name in question.deleted:
             del registry.bound[name]
             registry.opaque.pop(name, None)
+            registry.remarks.pop(('n', name), None)
         for unit_id in question.patches:
             question.units[unit_id].witness.has_news = False
         # A witness only saves time later, so the capture is complete without it.
@@ -181,7 +181,6 @@ def capture(user_ns, reached, registry, tracker, limits):
                 record.witness = witness_of(run, record, dump)
         if changed or dropped:
             registry.forget_old_blobs()
-        registry.remarks = run.remarks
         registry.hold_until_next_cell()
     return {
         'units': changed,
@@ -339,6 +338,8 @@ def take_patch(run, unit_id, patch):
     """The record of a unit that changed a little."""
     record = copy.copy(run.registry.units[unit_id])
     dump = run.dump_of[unit_id] = PatchedDump(record.pickled, patch)
+    if has_address(dump.skeleton):
+        run.registry.remarks.setdefault(record.roots[0], [HOLDS_ID])
     record.version, record.values = run.registry.clock, {}
     record.digest, record.hashes = dump.digest, dump.hashes
     record.nbytes = record.pickled['bytes'] + len(dump.skeleton)

@@ -159,7 +159,7 @@ class Registry:
         self.waiting_classes = {}
         # process ids of data loaders' workers that wait for the next epoch
         self.idle_workers = set()
-        # name -> what the last capture had to say of a value that travels
+        # root -> how its last pickle will differ in a new process (`findings.remarks`), if at all
         self.remarks = {}
         # units whose pickle the last capture found unchanged, although their objects may differ
         self.rechecks = set()

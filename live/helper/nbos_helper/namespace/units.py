@@ -195,9 +195,8 @@ def dump_all(question):
             result = dump_roots(run, roots, items, careful)
         if reasons is None or len(roots) == 1:
             reasons = reasons_of(run, result)
-            run.remarks.update((shown_name(run, roots[0]), remark)
-                               for remark in result.findings.remarks)
         note_opaque(run.registry, result)
+        note_remarks(run.registry, result)
         finish_dump(run, result, reasons)
         dumps.append(result)
         question.add_links(result.findings.classes, result.findings.globals)
@@ -243,6 +242,16 @@ def note_opaque(registry: Any, dump: Any) -> None:
             registry.opaque.pop(name, None)
     elif len(names) == 1 or registry.opaque.keys().isdisjoint(names):
         registry.opaque.update(dict.fromkeys(names, found))
+
+
+def note_remarks(registry: Any, dump: Any) -> None:
+    """Records how the dump's roots will differ in a new process. Merges as `note_opaque` does."""
+    found = list(dict.fromkeys(dump.findings.remarks))
+    if not found:
+        for root in dump.roots if registry.remarks else ():
+            registry.remarks.pop(root, None)
+    elif len(dump.roots) == 1 or registry.remarks.keys().isdisjoint(dump.roots):
+        registry.remarks.update(dict.fromkeys(dump.roots, found))
 
 
 def values_of(names, record):

@@ -20,6 +20,7 @@ from ..wire import make_array_owner, make_array_view, make_memmap, set_array_sta
 
 # NPY_ARRAY_WRITEABLE
 WRITEABLE = 0x0400
+BORROWED = 'an array that shares its memory with another object, and would become a copy'
 
 
 def reduce_array(pickler, array):
@@ -47,7 +48,18 @@ def reduce_array(pickler, array):
     source = memory_source(array)
     if source is not None:
         return reduce_array_view(numpy, array, source, cls)
+    if is_writeable(array) and is_borrowed(array):
+        pickler.findings.remarks.append(BORROWED)
     return reduce_array_owner(numpy, pickler, array, cls)
+
+
+def is_borrowed(array) -> bool:
+    """Whether Python code can reach the array's memory through its owner, as with ctypes."""
+    try:
+        memoryview(array.base).release()
+    except (TypeError, ValueError, BufferError):
+        return False
+    return True
 
 
 def own_methods(numpy, cls):

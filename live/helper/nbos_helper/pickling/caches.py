@@ -10,6 +10,7 @@ from ..class_making import BY_NAME_ONLY
 from ..naming import is_importable, is_plain, is_users_module, type_name
 from ..wire import make_remembering, set_remembered
 
+UNSAVED_RESULTS = 'cached results that cannot be saved'
 # More results than this are made again.
 MOST_RESULTS = 10_000
 # Packages whose objects are data. Results of others, connections for one, are made again.
@@ -32,6 +33,7 @@ def reduce_lru_cache(pickler, wrapper):
     state = (dict(vars(wrapper)), calls, info.hits, info.misses)
     if len(calls) < info.currsize and is_users_module(vars(wrapper).get('__module__')):
         state += (vars(wrapper).get('__qualname__', 'a cached function'),)
+        pickler.findings.remarks.append(UNSAVED_RESULTS)
     return make_remembering, made, state, None, None, set_remembered
 
 

@@ -23,10 +23,11 @@ class HookInTheWay(BaseException):
     """Reading a saved tensor would have run Python code."""
 
 
-def search_graph(node: Any) -> 'tuple[Fate | None, list]':
-    """(what `backward()` raises, None while the graph is of use; the leaves that it would reach).
+def search_graph(node: Any) -> 'tuple[Fate | None, list, bool]':
+    """(what `backward()` raises, None while the graph is of use; the leaves that it would reach;
+    whether `backward()` has freed a part of the graph).
 
-    A `backward()` that fails halfway has given some leaves their gradients. So a graph is used up
+    A `backward()` that fails halfway has given some leaves their gradients. So its error is known
     only when a node that raises stands before every leaf.
     """
     waiting, seen, leaves, reads = [node], set(), [], 0
@@ -46,7 +47,7 @@ def search_graph(node: Any) -> 'tuple[Fate | None, list]':
         left_behind = left_behind or fate
         reads += len(saved_names(type(node)))
         waiting += [each for each, _ in node.next_functions]
-    return left_behind or (None if leaves or waiting else refusal), leaves
+    return left_behind or (None if leaves or waiting else refusal), leaves, refusal is not None
 
 
 @functools.lru_cache(maxsize=1024)

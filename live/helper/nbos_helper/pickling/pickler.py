@@ -16,6 +16,7 @@ import threading
 import time
 import types
 
+from .addresses import HOLDS_ID, has_address
 from .made_again import leave_in_library, plain_reduction
 from .memo import Memo
 from ..budget import BUDGET
@@ -66,7 +67,7 @@ class Findings:
         # reasons of what was replaced by placeholders, and whether this process has some of it
         self.notes = []
         self.has_refused = False
-        # what the user should know of values that do travel
+        # how values that do travel will differ in a new process; each keeps the process
         self.remarks = []
         # paths that a process opens for writing when it loads what was met
         self.writes = set()
@@ -338,6 +339,8 @@ def pickle_with(kind, run, items, careful):
     try:
         pickler.dump(items)
         written = file.getvalue()
+        if has_address(written):
+            pickler.findings.remarks.append(HOLDS_ID)
         if SET_IN_PICKLE in written or FROZENSET_IN_PICKLE in written:
             orders = orders_of_sets(Memo(pickler), pickler.findings.remarks)
             if orders:

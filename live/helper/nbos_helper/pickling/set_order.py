@@ -10,6 +10,7 @@ import operator
 
 from ..budget import BUDGET
 from ..internals import reorder_frozenset, set_table
+from ..naming import is_of_library
 
 # An empty set as pickles have it: opcodes EMPTY_SET, MEMOIZE, MARK.
 SET_IN_PICKLE = b'\x8f\x94('
@@ -20,6 +21,7 @@ BATCH = 1000
 # Larger sets take too long to look at.
 MOST_ELEMENTS = 200_000
 UNKNOWN_ORDER = 'a set whose order may change after a move, in this build of Python'
+ORDER_BY_ADDRESS = 'a set of objects whose order differs in a new process'
 # The slots of a new set in CPython.
 SMALL_TABLE = 8
 # So many elements at once get a larger table.
@@ -38,6 +40,8 @@ def orders_of_sets(memo, remarks):
             elements = list(obj)
             if type(elements[0]).__hash__ is object.__hash__ and elements[0] is not None:
                 # Their order follows from their addresses, which are others in each process.
+                if not is_of_library(type(elements[0])):
+                    remarks.append(ORDER_BY_ADDRESS)
                 continue
             if is_in_order(refilled(elements), elements):
                 continue

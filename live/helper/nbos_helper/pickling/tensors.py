@@ -72,8 +72,8 @@ def take_apart(torch, pickler, tensor):
     if type(tensor) is torch.nn.Parameter and is_shared_with_processes(tensor):
         pickler.leave_behind(SHARED_MEMORY)
     if node is not None:
-        fate, leaves = search_graph(node)
-        if fate is None and id(tensor) not in pickler.run.recomputed:
+        fate, leaves, is_freed = search_graph(node)
+        if fate is None and not is_freed and id(tensor) not in pickler.run.recomputed:
             pickler.leave_behind(LIVE_GRAPH)
         fate = tuple(fate or Fate(True, GRAPH_LEFT_BEHIND))
         make, arguments = make_computed, (make, arguments, type(node).__name__, fate, leaves)

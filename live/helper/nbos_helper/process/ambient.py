@@ -43,7 +43,7 @@ KERNEL_PACKAGES = frozenset(
     ' encodings comm pexpect ptyprocess nbos'.split()
 )
 # These adapters are captured last, because they depend on the pins, which depend on the others.
-ABOUT_NOTES = ('told', 'verification', 'caveats')
+ABOUT_NOTES = ('verification', 'caveats', 'losses')
 ABOUT_IMPORTS = ('imports', 'import-folders', 'start-path', 'versions', 'own-modules')
 AMBIENT_KIND = 'ambient'
 

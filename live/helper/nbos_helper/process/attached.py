@@ -23,7 +23,7 @@ from ..kernel import HELPER
 from ..library_tables import namespace_of
 from ..namespace.units import LAST_ERROR
 from ..naming import is_importable, is_made_by_hand, is_plain, type_name
-from ..problems import MAY_LOSE_SETTINGS, Problems, noting, restoring, saving
+from ..problems import MAY_LOSE_SETTINGS, Problems, losing, restoring, saving
 from ..support import ON_TAKEOVER, PLACES, UNWATCHED_MODULES, place
 from .known_calls import only_looks
 from .module_variables import IMPORTED, is_saved_with_module
@@ -336,6 +336,7 @@ class ModuleValues:
                 ModuleValues.unplaced[target] = each
                 continue
             if not only_looks(ast.parse(text)):
+                Problems.at_risk.add(UNREACHED % (key,))
                 Problems.others.setdefault(UNREACHED % (key,), 'only a call leads to its owner')
                 continue
             with restoring('values set in modules', str(key)):
@@ -376,7 +377,7 @@ def watch_target(target, names: 'Mapping | None' = None):
     if not isinstance(target, (ast.Attribute, ast.Subscript)):
         return
     # These two errors come from a key that is no literal.
-    with noting(MAY_LOSE_SETTINGS), contextlib.suppress(SyntaxError, ValueError):
+    with losing(MAY_LOSE_SETTINGS), contextlib.suppress(SyntaxError, ValueError):
         if isinstance(target, ast.Subscript) and is_call_of('vars', target.value):
             name = ast.literal_eval(portable(target.slice, names))
             target = ast.Attribute(target.value.args[0], name)

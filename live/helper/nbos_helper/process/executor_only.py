@@ -42,6 +42,22 @@ def set_soft_limit(number: int, soft: int) -> None:
     resource.setrlimit(number, (min(finite, default=hard), hard))
 
 
+def hard_limits() -> dict[str, object]:
+    hard = {name: resource.getrlimit(number)[1] for name, number in LIMITS.items()}
+    return {**hard, 'CPU': resource.getrlimit(resource.RLIMIT_CPU)}
+
+
+FIRST_HARD_LIMITS = hard_limits()
+
+
+def process_only_reasons() -> list[str]:
+    """The limits and timers that cannot be given to another process."""
+    reasons = [f'the limit RLIMIT_{name} is set for this process only'
+               for name, _ in sorted(hard_limits().items() - FIRST_HARD_LIMITS.items())]
+    timers = (signal.ITIMER_REAL, signal.ITIMER_VIRTUAL, signal.ITIMER_PROF)
+    return reasons + ['an alarm is pending'] * any(signal.getitimer(each)[0] for each in timers)
+
+
 @place(HANDLERS_AND_LIMITS)
 class ExecutorOnly:
     """name of a signal → the user's handler; name of a resource → its changed soft limit."""

@@ -10,9 +10,10 @@ import ast
 import contextlib
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any
 
+from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
 from ..naming import is_users_module, module_names
 from ..problems import Problems
@@ -69,14 +70,41 @@ def follow_links(tree: ast.Module) -> Iterator[str]:
                             if isinstance(each, ast.Name))
 
 
+def take_stale_uses(code: str) -> list[str]:
+    """Reads a cell that is about to run. Describes its uses of variables that lost their link."""
+    if len(code) > READ_CHARACTERS or not any(map(is_stale, filter(code.__contains__, Links.of))):
+        return []
+    known, rebound = set(Problems.others), set()
+    with contextlib.suppress(SyntaxError, ValueError, RecursionError), no_syntax_warnings():
+        for statement in ast.parse(HELPER.shell.transform_cell(code)).body:
+            nodes = list(ast.walk(statement))
+            rebound.update(each.asname or each.name for each in nodes
+                           if isinstance(each, ast.alias))
+            rebound.update(each.id for each in nodes if isinstance(each, ast.Name)
+                           and isinstance(each.ctx, ast.Store)
+                           and not isinstance(statement, ast.AugAssign))
+            for node in nodes:
+                list(follow_use(node, rebound))
+    fresh = {what: error for what, error in Problems.others.items() if what not in known}
+    Problems.others.update(dict.fromkeys(fresh, ''))
+    return [f'{what} ({error}).' for what, error in fresh.items()]
+
+
+def is_stale(name: str) -> bool:
+    module, key = Links.of[name]
+    if module == '':
+        return key != boot_id()
+    return module_names(sys.modules.get(module)).get(key) is not HELPER.shell.user_ns.get(name)
+
+
 def is_clock_reading(value: ast.expr) -> bool:
     return isinstance(value, ast.Call) and bool(CLOCK.search(ast.unparse(value.func) + '('))
 
 
-def follow_use(node: Any) -> Iterator[str]:
+def follow_use(node: Any, rebound: Container[str] = ()) -> Iterator[str]:
     if isinstance(node, ast.Name):
-        module, boot = Links.of.get(node.id, (None, ''))
-        if module == '' and boot != boot_id():
+        module, _ = Links.of.get(node.id, (None, ''))
+        if module == '' and node.id not in rebound and is_stale(node.id):
             del Links.of[node.id]
             Problems.others[OTHER_CLOCK % node.id] = 'its difference from a new reading is wrong'
         return
@@ -90,9 +118,9 @@ def follow_use(node: Any) -> Iterator[str]:
         return
     name = getattr(owner, 'id', '')
     module, key = Links.of.get(name, ('', ''))
-    if not module:
+    if not module or name in rebound:
         return
-    if module_names(sys.modules.get(module)).get(key) is HELPER.shell.user_ns.get(name):
+    if not is_stale(name):
         yield f'{name}.{method}'
     else:
         Problems.others.setdefault(COPY % (name, module), f'import {key} again first')

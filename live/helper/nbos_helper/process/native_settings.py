@@ -11,7 +11,7 @@ from ..gpu.imports import GPU_IMPORTS
 from ..kernel import no_warnings
 from ..library_tables import LIBRARIES
 from ..naming import is_plain, is_users_module, loaded
-from ..problems import noting, restoring
+from ..problems import losing, restoring
 from ..support import ACCESSORS, adapter
 from .ambient import state_name
 
@@ -33,7 +33,7 @@ class NativeSettings:
             NativeSettings.packages.add(package)
             if is_users_module(package):
                 continue
-            with noting(f'some settings of {package} cannot be saved'), no_warnings():
+            with losing(f'some settings of {package} cannot be saved'), no_warnings():
                 for name, get, put in ACCESSORS[package](module):
                     value = read(get)
                     if is_plain(value):

@@ -40,6 +40,8 @@ class OwnValues:
     unplaced: dict[tuple, object] = {}
     # The names of the objects that the last `take` has left out, because they cannot be saved.
     unsaved: list[str] = []
+    # The names of the functions whose cached results the last `take` has left out.
+    caching: list[str] = []
 
     @staticmethod
     def take():
@@ -69,6 +71,7 @@ class OwnValues:
             found.update(imported.registrations())
         for key in caches.values():
             found.setdefault((key[0], '', CACHING), []).append(variable_name(key[1:]))
+        OwnValues.caching = sorted(map(variable_name, caches.values()))
         OwnValues.unsaved = sorted(map(variable_name, unsaved.values()))
         for key in unsaved.values():
             found.setdefault((key[0], '', UNSAVED), []).append(variable_name(key))
@@ -126,6 +129,7 @@ def put_value(name: str, cls: str, key: str, value: Any, shared: set[int]) -> No
         return
     if key == UNSAVED:
         listed = ', '.join(f'`{each}`' for each in value)
+        Problems.foreseen.add(MADE_ANEW % listed)
         Problems.others.setdefault(MADE_ANEW % listed, 'such an object cannot be saved')
         return
     # No cell can have set an attribute that is read-only.

@@ -47,7 +47,7 @@ def noting_calls(module: str, name: str, function: Callable) -> Callable:
         CALLED.add(package)
         result = function(*arguments, **options)
         if package in LISTENERS:
-            with problems.noting(problems.MAY_LOSE_SETTINGS):
+            with problems.losing(problems.MAY_LOSE_SETTINGS):
                 LISTENERS[package](result, options)
         return result
 

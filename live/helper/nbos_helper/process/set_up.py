@@ -17,6 +17,7 @@ from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..kernel import HELPER
 from ..library_tables import namespace_of
 from ..naming import is_users_module, module_names
+from ..pickling.addresses import note_source
 from ..problems import noting
 from ..support import ABSENT, adapter
 from .ambient import AMBIENT, ambient_unit, give_settings_again
@@ -30,7 +31,8 @@ from .module_variables import IMPORTED, is_saved_with_module
 from .portable import IMPORT, MOST_CHARACTERS, library_of, portable, portable_tree
 from .repeated_imports import not_imported
 from .set_up_search import (
-    WORTH, certain_calls, set_up_calls, sources_run, tree_worth_reading, watch_targets, with_locals,
+    WORTH, certain_calls, is_unreadable_setting, set_up_calls, sources_run, tree_worth_reading,
+    watch_targets, with_locals,
 )
 
 # Adapters that are sent again with new calls. A standby applies them after the calls, so a setting
@@ -79,14 +81,27 @@ class Unrepeated:
 
     @staticmethod
     def take_notes() -> list[str]:
-        if not Unrepeated.moved or not HELPER.is_watched:
+        if not Unrepeated.moved:
             return []
         names = [name for name, is_named in Unrepeated.names.items()
                  if name in Unrepeated.moved and not is_named]
         Unrepeated.moved = set()
         Unrepeated.names.update(dict.fromkeys(names, True))
-        shown = [name if name[0] == '%' else name + '()' for name in names]
-        return [NOTE % ', '.join(shown)] if names else []
+        return [NOTE % ', '.join(map(as_call, names))] if names else []
+
+    @staticmethod
+    def add(name: str) -> None:
+        Unrepeated.names[name] = False
+        Unrepeated.moved.discard(name)
+
+    @staticmethod
+    def made_here() -> list[str]:
+        return [as_call(name) for name, is_named in Unrepeated.names.items()
+                if not is_named and name not in Unrepeated.moved]
+
+
+def as_call(name: str) -> str:
+    return name if name[0] == '%' else name + '()'
 
 
 def note_set_up(code: str, failed: bool) -> None:
@@ -100,6 +115,7 @@ def note_set_up(code: str, failed: bool) -> None:
     if any('reload(' in each or 'sys.modules' in each for each, _ in [(code, names), *sources]):
         remember_reloads(error)
     for source, its_globals in sources:
+        note_source(source)
         if tree := tree_worth_reading(source):
             search(tree, with_locals(tree, its_globals), {})
     if not WORTH.search(code) and not may_have_links(code):
@@ -114,7 +130,8 @@ def note_set_up(code: str, failed: bool) -> None:
     until = line_of(error, bool(magics)) if failed or magics and error else sys.maxsize
     tree.body = [each for each in tree.body if each.lineno <= until]
     search(tree, names, certain_calls(tree.body, until))
-    Unrepeated.names.update(dict.fromkeys(follow_links(tree), False))
+    for name in follow_links(tree):
+        Unrepeated.add(name)
     for node in ast.walk(tree):
         if is_call_of('setattr', node):
             # The call may stand in code that has not run, so its owner need not exist.
@@ -132,8 +149,10 @@ def search(tree: ast.AST, names: Mapping, certain: dict[ast.Call, Mapping]) -> N
             del found[call]
     for call in found:
         if not needs_no_note(path_of(portable_tree(call.func, names))):
-            Unrepeated.names[name_of(call, ast.unparse(call.func))] = False
+            Unrepeated.add(name_of(call, ast.unparse(call.func)))
     for node in ast.walk(tree):
+        if isinstance(node, ast.Call) and is_unreadable_setting(node):
+            Unrepeated.add(ast.unparse(node.func))
         watch_targets(node, names)
 
 

@@ -42,7 +42,7 @@ CHANGES = frozenset('append extend insert add update remove clear pop discard se
 MAGICS = frozenset('config alias unalias alias_magic colors doctest_mode'.split())
 # What these set is carried by adapters, or belongs to a process or to a server.
 LEFT_ALONE = frozenset(
-    'os shutil subprocess atexit signal threading multiprocessing random warnings nbos'
+    'os shutil subprocess signal threading multiprocessing random warnings nbos'
     ' posix _signal _socket _thread'
     ' requests httpx http urllib urllib3 aiohttp socket smtplib ftplib paramiko grpc websocket'
     ' sqlalchemy psycopg psycopg2 pymysql pymongo redis kafka elasticsearch'
@@ -54,12 +54,15 @@ WORTH = re.compile(
     r'^\s*[%@]|\.\w+(?:\[[^]\n]*\])?\s*[-+*/|&]?=(?!=)'
     r'|(?:set|use|regist|able|install|reload|switch|activate|patch|config|option|extension|monkey'
     r'|[iI]nit|seed|srand|load_|del_|notebook|pandas|apply|append|extend|insert|add|update|remove|clear|pop'
-    r'|discard|pickle|capture|magic|delattr|vars|sql|execute)\w*\(|^\s*del ',
+    r'|discard|pickle|capture|magic|delattr|vars|sql|execute|connect)\w*\(|^\s*del ',
     re.MULTILINE,
 )
 # What no other connection can read back from the default connection of DuckDB.
 SETS_UP_IN_SQL = re.compile(
     r'(^|;)\s*(set|create\s+(or\s+replace\s+)?(temp\w*|macro|function))\s', re.IGNORECASE)
+# Methods of an SQLite connection whose settings cannot be read back.
+SETS_UP_SQLITE = frozenset(
+    'set_authorizer set_progress_handler set_trace_callback setlimit setconfig'.split())
 CALLED_NAME = re.compile(r'(?<![\w.])([\w.]+)\(')
 RUN_SCRIPT = re.compile(r'^\s*%run\s.*?(\S+\.py)\b', re.MULTILINE)
 MAX_FUNCTIONS = 50
@@ -168,6 +171,13 @@ def sets_up(call: ast.Call, names: Mapping, is_result_unused: bool) -> bool:
         return False
     return name not in CHANGES or (
         not changes_settings(call, names) and is_unsaved_object(function.value))
+
+
+def is_unreadable_setting(call: ast.Call) -> bool:
+    """Whether the call gives an SQLite connection a setting that its copy would lack."""
+    name = getattr(call.func, 'attr', '')
+    shares_cache = name == 'connect' and 'cache=shared' in ast.unparse(call)
+    return 'sqlite3' in sys.modules and (name in SETS_UP_SQLITE or shares_cache)
 
 
 def changes_settings(node: Any, names: Mapping) -> bool:

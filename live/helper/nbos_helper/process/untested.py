@@ -107,9 +107,10 @@ def untested_libraries() -> list[str]:
     return sorted(Untested.used)
 
 
-def take_caveat_notes() -> list[str]:
+def take_caveat_notes(with_waiting: bool = False) -> list[str]:
     """Returns notes for the starting cell about newly loaded variables that may be incomplete."""
-    records = filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded))
+    records = list(filter(None, map(REGISTRY.units.get, REGISTRY.newly_loaded)))
+    records += [each for each in REGISTRY.unloaded() if with_waiting and each.is_waiting]
     loaded = {name for record in records for _, name in record.roots}
     opaque = [each for name, cls in opaque_variables().items() if name in loaded
               for each in name == OWN_VALUES and opaque_in_modules() or [f'`{name}` ({cls})']]

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from ..file_identity import changed_files, has_file_returned
 from ..library_tables import LIBRARIES
 from ..packages import LOADED_PACKAGES
+from ..pickling.addresses import note_source
 from ..support import ABSENT, adapter
 from .ambient import KERNEL_PACKAGES, START
 from .import_guard import stamp_at
@@ -94,7 +95,9 @@ class Source(NamedTuple):
 
 def digest_of(path: str) -> str:
     with contextlib.suppress(OSError), open(path, 'rb') as file:
-        return hashlib.sha256(file.read()).hexdigest()[:16]
+        content = file.read()
+        note_source(content.decode(errors='replace'))
+        return hashlib.sha256(content).hexdigest()[:16]
     return ''
 
 

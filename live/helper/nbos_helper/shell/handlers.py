@@ -13,7 +13,7 @@ from pathlib import Path
 
 from ..cell_names import ALL_NAMES, names_reached
 from ..load_guard import LoadGuard
-from ..problems import MAY_LOSE_SETTINGS, noting
+from ..problems import MAY_LOSE_SETTINGS, losing, noting
 from ..process.recorded import REGISTRY
 from ..process_tree import mark_descendants
 from ..support import ON_TAKEOVER
@@ -37,7 +37,9 @@ from .container_limits import ContainerLimits
 from .guest_exit import end_only_cell_at_exit, without_exit_error
 from .interrupts import defer_interrupts, run_interruptibly
 from .lifetime import end_with_agent, volunteer_for_oom_killer
+from .losses import Losses, take_given
 from .magics import add_magics, code_without_hints
+from ..pickling.addresses import note_source
 from ..packages import search_user_site
 from .preloading import end_preloading, handle_preload
 from .progress import load_progress
@@ -50,11 +52,12 @@ from ..process.world import has_uncompared, take_change_notes
 from ..room import Disk
 from ..sandbox import confine
 from .shortcuts import can_skip_announcement, take_shortcuts
+from .stop import ERROR_NAME, is_users_cell, stopping_error
 from .lease import (
     add_gpu_requests, begin_on_cards, end_lease, end_on_cards, in_callback, lent_for, prepare_cards,
 )
 from .told import Told, waiting_note
-from .user_module import add_user_module, say
+from .user_module import add_user_module, say, tell_agent
 from .unloaded import after_update, retry_before_cell, take_unloaded_notes
 from .verification import handle_compare, handle_describe, unloadable_variables
 
@@ -223,6 +226,10 @@ def wrap_execute_request(original):
         HELPER.cell = cell
         # Programs that run a notebook name no cell, and compare what they get.
         HELPER.is_watched = 'cellId' in metadata or 'deletedCells' in metadata or 'notices' in cell
+        take_given(cell.get('losses') or {})
+        HELPER.is_users_cell = is_users_cell(parent['content'], cell)
+        # Other requests must not use up the notes on a new process.
+        HELPER.is_watched &= HELPER.is_users_cell or not Losses.is_due
         with noting('the process could not be prepared for this cell'):
             prepare_cell(cell)
         try:
@@ -264,15 +271,25 @@ def begin_cell(record):
         os._exit(1)
 
 
-def take_over() -> None:
-    """Retries failed loads and prepares notes. Call before the cell's code can change the state."""
+def take_over(code: str, cell: dict) -> dict | None:
+    """Retries failed loads and prepares notes. Call before the cell's code can change the state.
+
+    Returns the reply of a cell that must not run.
+    """
     retry_before_cell()
+    error = stopping_error(code, cell) if HELPER.is_users_cell else None
+    Told.waiting += Unrepeated.take_notes() if HELPER.is_watched or HELPER.is_users_cell else []
     note_new_process()
+    if error is None:
+        return None
+    tell_agent('error', error)
+    return {'status': 'error', **error, 'execution_count': HELPER.shell.execution_count,
+            'user_expressions': {}, 'payload': []}
 
 
 def note_new_process() -> None:
-    """Queues notes on how this process differs from the last one, if a user watches the cell."""
-    if not HELPER.is_watched:
+    """Queues notes on how this process differs from the last one, for a cell of the user's."""
+    if not (HELPER.is_watched or HELPER.is_users_cell):
         return
     with noting('the saved state could not be compared with this process'):
         if REGISTRY.newly_loaded or has_uncompared():
@@ -293,10 +310,10 @@ def wrap_do_execute(original):
             with noting('changes on the GPU may be saved late'):
                 reached = names_reached(code)
                 begin_on_cards(code)
-            with noting(MAY_LOSE_SETTINGS):
+            with losing(MAY_LOSE_SETTINGS):
                 expect_imports(code)
                 look_before(code)
-            Told.waiting += Unrepeated.take_notes()
+            note_source(code)
             REGISTRY.release_classes()
             begin_cell(cell['record'])
             with contextlib.suppress(Exception):
@@ -305,13 +322,15 @@ def wrap_do_execute(original):
         if cell is None:
             reply = await finished(original(*args, **kwargs))
         else:
-            reply = await run_interruptibly(lambda: take_over() or original(*args, **kwargs))
+            reply = await run_interruptibly(
+                lambda: take_over(code, cell) or original(*args, **kwargs))
             reply = without_exit_error(reply)
         Changes.is_put_off = True
         if is_recorded:
             Changes.is_due |= any(mark in code for mark in '(.@')
-            with noting(MAY_LOSE_SETTINGS):
-                note_set_up(code, reply['status'] == 'error')
+            with losing(MAY_LOSE_SETTINGS):
+                has_run = reply.get('ename') != ERROR_NAME
+                note_set_up(code if has_run else '', reply['status'] == 'error')
             with noting('the GPU could not be checked after this cell'):
                 end_on_cards(reply)
             note_new_process()

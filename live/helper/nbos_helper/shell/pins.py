@@ -14,21 +14,30 @@ from .. import sandbox
 from ..kernel import HELPER
 from ..namespace.units import is_output
 from ..naming import class_name, type_name
+from ..pickling.caches import UNSAVED_RESULTS
 from ..pickling.pickler import UNPICKLABLE
 from ..pickling.refused import refusal_of
 from ..pickling.tensors import LIVE_GRAPH
+from ..problems import Problems
+from ..process.executor_only import process_only_reasons
 from ..process.import_folders import IMPORT_FOLDERS
+from ..process.library_state import library_state_reasons
 from ..process.own_modules import OWN_VALUES, OwnValues, variable_name
 from ..process.portable import CODE
+from ..process.recorded import REGISTRY
+from ..process.set_up import Unrepeated
 from ..process.untested import OPAQUE, Caveats, opaque_variables
-from ..process.world import Drift
+from ..process.world import Drift, listed
 from ..room import NO_DISK, NO_MEMORY
 from ..wire import Placeholder
 
 NAMES_INNER_CLASS = re.compile(r"TypeError: cannot pickle '[^']*' object")
 MADE_ANEW = 'it cannot be saved, so the import of its module would make it anew'
 NO_SANDBOX = 'you would have to import it again, because this system lacks Landlock'
-MAX_OPAQUE_PINS = 20
+CACHES = f'it has {UNSAVED_RESULTS}'
+NOT_REPEATED = 'a new process would not repeat %s'
+# Of each kind.
+MAX_CAVEATS = 20
 SEARCH_DEPTH, SEARCH_WIDTH = 3, 50
 
 
@@ -81,7 +90,25 @@ def caveat_pins() -> list[Pin]:
     if IMPORT_FOLDERS.ran_in and not sandbox.landlock_version():
         opaque += [Pin('opaque', name, NO_SANDBOX)
                    for name in IMPORT_FOLDERS.ran_in if name in sys.modules]
-    return [*opaque[:MAX_OPAQUE_PINS], *(Pin('changed', '', reason) for reason in Drift.reasons)]
+    calls = Unrepeated.made_here()
+    others = [*process_only_reasons(), *library_state_reasons(),
+              *sorted(Problems.at_risk & Problems.others.keys())]
+    return [
+        *opaque[:MAX_CAVEATS],
+        *(Pin('changed', '', reason) for reason in Drift.reasons),
+        *(Pin('cache', name, CACHES) for name in OwnValues.caching[:MAX_CAVEATS]),
+        *([Pin('setting', '', NOT_REPEATED % listed(calls, ', '))] if calls else []),
+        *remark_pins()[:MAX_CAVEATS],
+        *(Pin('state', '', reason) for reason in others[:MAX_CAVEATS]),
+    ]
+
+
+def remark_pins() -> list[Pin]:
+    """A class has no name of its own here, and a value that a cell only displayed has no pin."""
+    return [Pin('cache' if remark == UNSAVED_RESULTS else 'state',
+                key if kind == 'n' else 'a class', f'it has {remark}')
+            for (kind, key), remarks in sorted(REGISTRY.remarks.items())
+            if (kind, key) in REGISTRY.unit_of and not is_output(key) for remark in remarks]
 
 
 def pin_of(name: str, reason: str, value: object) -> Pin:

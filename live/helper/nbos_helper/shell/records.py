@@ -31,12 +31,14 @@ from ..kernel import (
     no_warnings,
 )
 from ..process.libraries import Changes
+from ..process.library_state import look_for_library_state
 from ..process.import_folders import IMPORT_FOLDERS
 from ..process.import_guard import IMPORT_GUARD
 from ..process.module_edits import follow_edits
 from ..process.own_modules import update_modules
 from ..packages import LOADED_PACKAGES
 from .backlog import BACKLOG
+from .losses import Losses, after_loading, keep_untold, without_pins
 from .pins import Pin, caveat_pins, find_pins
 from .progress import refusing_imports
 from ..process.set_up import capture_set_up, forget_set_up, repeat_set_up
@@ -50,7 +52,7 @@ from ..gpu.caches import cached_bytes
 from ..gpu.cards import CARDS
 from ..gpu.parking import Parking, why_not_park
 from ..gpu.unleased import Unleased
-from .told import NAMES_SHOWN, Told, note_remarks
+from .told import NAMES_SHOWN, Told, note_jobs
 from ..buffers.tracker import BufferTracker
 from ..verify.failures import failed_units, import_pin_reasons, remaining_failures, take_notes
 
@@ -74,6 +76,7 @@ def marked_as_recording() -> Iterator[None]:
 def capture_delta(reached, copies, goes_on=False, limit=None):
     """The Delta of log/entries.ts since the last one; `reached`: names to look at, None for all."""
     HELPER.inline_left = RECORD_INLINE_BYTES
+    keep_untold()
     reached = ALL_NAMES if BACKLOG.cells else reached
     running = Background.look(REGISTRY.idle_workers)
     Changes.is_due |= HELPER.foreign or reached is ALL_NAMES and Changes.is_put_off
@@ -111,18 +114,18 @@ def capture_delta(reached, copies, goes_on=False, limit=None):
     pins = find_pins(delta['unreplicated'], running)
     if any(pin.kind == 'memory' for pin in pins):
         SHORTAGE.of_memory()
-    note_remarks(REGISTRY.remarks)
+    note_jobs()
     failures = remaining_failures(HELPER.shell.user_ns, REGISTRY)
-    if HELPER.cell is not None:
+    if HELPER.cell is not None and not Losses.is_due:
         note_problems()
-    ambient += capture_ambient(notes=True)
-    delta['units'] = capture_history() + ambient + capture_set_up() + delta['units']
     HELPER.pins = [
         *(Pin('unverified', name, reason) for name, reason in failures.items()),
         *pins,
         *(Pin('import', '', reason) for reason in import_pin_reasons()),
         *caveat_pins(),
     ]
+    ambient += capture_ambient(notes=True)
+    delta['units'] = capture_history() + ambient + capture_set_up() + delta['units']
     delta.update(pin_fields(HELPER.pins))
     delta['unreplicated'] = [
         *({'name': name, 'reason': reason} for name, reason in failures.items()),
@@ -240,7 +243,8 @@ def delta_after_cell(reached):
     HELPER.state_bytes = HELPER.state_bytes or REGISTRY.index.nbytes
     pinned = pin_fields([] if CARDS.error else BACKLOG.lag() + HELPER.pins)
     gone = {'isGone': True} if CARDS.error else {}
-    return {'units': [], 'dropped': [], **pinned, 'stateBytes': HELPER.state_bytes,
+    units = without_pins() if CARDS.error else []
+    return {'units': units, 'dropped': [], **pinned, 'stateBytes': HELPER.state_bytes,
             'unreplicated': [{**each, **gone} for each in HELPER.unreplicated]}
 
 
@@ -325,6 +329,8 @@ def collect_record(is_flush: bool = False, limit: Limit | None = None) -> dict |
     has_drifted = False
     with noting('changes to modules and packages could not be looked for'):
         has_drifted = Drift.look()
+    with noting('the state of untested libraries could not be looked for'):
+        has_drifted |= look_for_library_state()
     HELPER.verified &= not (has_drifted or SHORTAGE.has_eased())
     is_known = HELPER.verified and not HELPER.foreign and HELPER.unsent is None
     is_behind = bool(BACKLOG.cells or (is_flush and BACKLOG.unchecked))
@@ -424,6 +430,7 @@ def apply_update(update):
         failed += apply_ambient(units, early=False)
         follow_edits()
         HELPER.has_loaded = True
+        after_loading(update)
         failed += apply_history(units, update['count'], update['reset'])
     put_streams()
     LOADED_PACKAGES.look()

@@ -1,13 +1,10 @@
-"""Notes for the user: queues them until a cell ends, and remembers which were already shown.
+"""Notes for the user: queues them until a cell ends.
 
 Pins get no note here. The toolbar shows pins, and the gateway reports when a pin has had an effect.
 """
 
 from ..gpu.cards import CARDS
-from ..namespace.units import is_output
-from ..pickling.pickler import UNPICKLABLE
 from ..process_tree import Jobs
-from ..support import ABSENT, adapter
 from .activity import command_of, is_benign_child
 
 # A note names so many variables, and counts the rest.
@@ -22,43 +19,11 @@ JOB_ON_GPU = (
 )
 
 
-@adapter('told')
 class Told:
-    """The keys of the notes so far. They are saved, so that no other process repeats a note."""
-
-    names = frozenset()
     # What the next cell that ends has to say.
     waiting = []
     # Ids of the detached processes that a note has already reported.
     jobs = set()
-
-    @staticmethod
-    def take():
-        return sorted(Told.names) or ABSENT
-
-    @staticmethod
-    def give(value):
-        Told.names = frozenset(value)
-
-
-def note_remarks(remarks: dict[str, str]) -> None:
-    """Call before the ambient units are captured, because they include what was told."""
-    for name, remark in remarks.items():
-        if not is_output(name) and is_news(f'{name}: {kind_of(remark)}'):
-            Told.waiting.append('`%s` has %s.' % (name, remark))
-    note_jobs()
-
-
-def is_news(key: str) -> bool:
-    """True only the first time for each key."""
-    if key in Told.names:
-        return False
-    Told.names |= {key}
-    return True
-
-
-def kind_of(reason: str) -> str:
-    return reason.partition(': ')[0].removeprefix(UNPICKLABLE).partition(' of type ')[0]
 
 
 def note_jobs() -> None:

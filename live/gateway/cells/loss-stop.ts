@@ -1,0 +1,43 @@
+import type { AbortReason, StartLosses } from '../../log/entries.ts';
+import { historyCommandOf } from '../../log/history-command.ts';
+import { isStoppedByLoss } from '../../log/queue-stop.ts';
+import type { Cell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { KernelNotice } from '../kernels/pending-notices.ts';
+import { isCounted, sourceOf } from '../kernels/request.ts';
+
+/** The gateway's part in stopping the first cell after a loss. The kernel's host stops the cell. */
+
+const PROCESS_LOST: readonly AbortReason[] = ['executor-died', 'host-lost', 'fenced'];
+
+/** Whether a request runs the user's code, unlike a frontend's own, an empty cell or `%undo`. */
+function runsUsersCode({ submit }: Cell): boolean {
+  const { code } = sourceOf(submit);
+  return isCounted(submit) && code.trim() !== '' && historyCommandOf(code) === undefined;
+}
+
+/** The `losses` of a cell's START entry; undefined if there is nothing to say. */
+export function lossesToStart(kernel: LiveKernel, cell: Cell): StartLosses | undefined {
+  const { accepted, lossTexts } = kernel.notices;
+  if (kernel.isJob || (accepted === undefined && lossTexts.length === 0)) return undefined;
+  return { texts: runsUsersCode(cell) ? lossTexts : [], ...(accepted && { accepted }) };
+}
+
+/**
+ * Call before a cell's reply. Returns the notices of losses that must be shown under the cell,
+ * because its host has let it run.
+ */
+export function lossesAfter({ notices, meta }: LiveKernel, cell: Cell): KernelNotice[] {
+  const { decision } = cell;
+  if (decision?.type === 'abort') {
+    const { reason, attempt } = decision.entry;
+    // The error of a cell that has ended with its process names that process's pins.
+    if (PROCESS_LOST.includes(reason) && isCounted(cell.submit)) notices.accept('pins');
+    const isStopped = reason === 'rejected' && attempt > 0 && meta.language !== 'python';
+    if (isStopped && runsUsersCode(cell)) notices.takeLosses();
+    return [];
+  }
+  if (decision === undefined || !notices.awaitsCell || !runsUsersCode(cell)) return [];
+  const losses = notices.takeLosses();
+  return isStoppedByLoss(decision.reply.content) ? [] : losses;
+}
