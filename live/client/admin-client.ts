@@ -131,13 +131,8 @@ export class AdminClient {
     return this.json(`/nbos/kernels/${kernel}/stop-waiting`, wanted);
   }
 
-  changeHost(
-    host: string,
-    change: 'drain' | 'enable' | 'remove' | 'revoke',
-    keepsPinned = false,
-  ): Promise<HostStatus> {
-    const path = `/nbos/hosts/${encodeURIComponent(host)}/${change}`;
-    return this.json(keepsPinned ? `${path}?pinned=keep` : path, { method: 'POST' });
+  changeHost(host: string, change: 'drain' | 'enable' | 'remove' | 'revoke'): Promise<HostStatus> {
+    return this.json(`/nbos/hosts/${encodeURIComponent(host)}/${change}`, { method: 'POST' });
   }
 
   async fault(body: FaultRequest): Promise<void> {

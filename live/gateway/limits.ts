@@ -34,8 +34,8 @@ const SLEEP = {
     OR_ZERO,
   ],
   keepDetachedMs: [
-    86_400_000,
-    'idle time until a kernel whose cells outlived their client is shut down',
+    0,
+    'idle time until a kernel whose cells outlived their client is shut down; 0: never',
     NO_TIMER,
   ],
   sleepAgainMs: [60_000, 'delay before a failed hibernation is retried'],
@@ -119,11 +119,7 @@ const GATEWAY = {
 
 const CELLS = {
   maxCellMs: [0, 'run time after which a cell is interrupted; 0: never', NO_TIMER],
-  unattendedMs: [
-    604_800_000,
-    'time without a client after which a cell is interrupted; 0: never',
-    { ...NO_TIMER, ...OR_ZERO },
-  ],
+  unattendedMs: [0, 'time without a client after which a cell is interrupted; 0: never', NO_TIMER],
   idleGpuMs: [0, 'GPU idle time after which a cell is interrupted; 0: never', NO_TIMER],
   maxOutputMb: [0, 'output after which a cell is interrupted; 0: never'],
   cellWarnShare: [

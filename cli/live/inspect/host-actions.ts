@@ -58,7 +58,7 @@ async function drainAndWait(
   waitMs: number,
 ): Promise<HostStatus> {
   refuseKnownLoss(await client.status(), host);
-  const status = await client.changeHost(host, 'drain', true);
+  const status = await client.changeHost(host, 'drain');
   const poll = (): Promise<SystemStatus> => {
     refuseInterrupted(host);
     return client.status();

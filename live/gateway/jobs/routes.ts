@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { INPUT_BYTES, type JobLogPage } from '../../api/job-types.ts';
-import { machineId } from '../../wire/machine-id.ts';
+import { machineId } from '../../files/machine-id.ts';
 import { readJson } from '../http/bodies.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import { type ApiContext, Refusal, type Route } from '../http/responses.ts';

@@ -91,7 +91,7 @@ testWithPart(test, missingKernel, 'the variables from before a shutdown return w
 );
 
 testWithPart(test, missingKernel, 'a kernel that the gateway shuts down unasked goes on', () =>
-  withNotebook(['--hosts', '1', '--policy', 'reservation'], async ({ system, workspace }) => {
+  withNotebook(['--hosts', '1', '--set', 'keepDetachedMs=1'], async ({ system, workspace }) => {
     const exec = (code: string) =>
       system.nbos(['exec', join(workspace, 'b.ipynb'), '--create', code]);
     await exec('x = 5');

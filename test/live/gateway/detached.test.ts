@@ -124,6 +124,26 @@ test("a killed batch client's cell ends", async () => {
   assert.ok(kernel.life.isDeleted);
 });
 
+test('by default, no timer interrupts a cell without a client, or ends its idle kernel', async () => {
+  const { id, kernel } = await training('print 1');
+  await kit.controlPlane.kernels.leave(id, 'gone', USER);
+  const now = Date.now;
+  let days = 0;
+  Date.now = () => now() + days * 86_400_000;
+  try {
+    days = 100;
+    await pause(30_000);
+    assert.is(kernel.cells.size, 2);
+    await kit.controlPlane.kernels.interrupt(id);
+    await until(() => kernel.cells.size === 0, 'the cells have ended');
+    days = 200;
+    await pause(30_000);
+    assert.equal([kernel.isRetained, kernel.life.isDeleted], [false, false]);
+  } finally {
+    Date.now = now;
+  }
+});
+
 test('the limits on detached cells and kernels hold under the next gateway', async () => {
   const limits = { unattendedMs: 20_000, keepDetachedMs: 10_000 };
   const { id, kernel } = await training('print 1', limits);

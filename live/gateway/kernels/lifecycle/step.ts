@@ -203,10 +203,7 @@ function isInterruptedFork({ kernel, view }: Context): boolean {
   return kernel.reachable(view.isUp).some(({ position }) => position?.role === 'leader');
 }
 
-/**
- * Whether to shut down an idle kernel whose client left while cells were unfinished. That is due
- * after `keepDetachedMs`, or at once if the policy reserves GPUs for idle kernels.
- */
+/** Whether a kernel whose cells outlived their client has been idle for `keepDetachedMs`. */
 function isAbandoned({ kernel, view, dateMs, now }: Context): boolean {
   if (!kernel.isDetached || kernel.isNeeded || kernel.audience.links.size > 0) return false;
   if (kernel.meta.jupyterSession !== '' || kernel.life.minority !== undefined) return false;
@@ -217,7 +214,8 @@ function isAbandoned({ kernel, view, dateMs, now }: Context): boolean {
     kernel.activity.lastOpenMs,
     view.startedMs,
   );
-  return view.core.reserves || dateMs - usedMs > view.limits.keepDetachedMs;
+  const { keepDetachedMs } = view.limits;
+  return keepDetachedMs > 0 && dateMs - usedMs > keepDetachedMs;
 }
 
 function needed(context: Context): void {
