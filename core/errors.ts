@@ -87,10 +87,7 @@ export const ERROR_CODES = {
   'gpu-lease-failed': 'A device that could not be given to a kernel, or taken back.',
 } as const;
 
-/** Codes that nothing throws any more. Programs of users that test for them must still compile. */
-type DeprecatedErrorCode = 'environment-invalid';
-
-export type ErrorCode = keyof typeof ERROR_CODES | DeprecatedErrorCode;
+export type ErrorCode = keyof typeof ERROR_CODES;
 
 /**
  * An error that is shown to users. `code` is a stable identifier for programs; `message` says where

@@ -18,17 +18,16 @@ export {
 export { resample, type SampleRequest, sample } from '../traces/native/sample.ts';
 export { type SynthesisRequest, synthesize, synthesizeDemo } from '../traces/synthesize/index.ts';
 export { type Matrix, parseExperiment, readExperiment } from './matrix/matrix.ts';
+export type { ComparedMeasure, ComparedPolicy } from './report/comparison.ts';
 export { writeReport } from './report/report.ts';
 export { type Study, studyOf } from './report/study.ts';
 export { type Verdict, verdictsOf } from './report/verdict.ts';
-export type { ComparedRun } from './run/compare.ts';
 export {
-  type ComparedMeasure,
   type ComparedPolicies,
   type ComparedPolicies as Comparison,
-  type ComparedPolicy,
+  type ComparedRun,
   type CompareOptions,
   compare,
-} from './run/deprecated.ts';
+} from './run/compare.ts';
 export { type ExperimentOptions, type ExperimentOutcome, runExperiment } from './run/runner.ts';
 export { type SimulateRequest, simulate } from './run/simulate.ts';

@@ -17,8 +17,7 @@ import {
   type ComparedPolicies,
   type CompareOptions,
   compare,
-  withoutDeprecatedMeasures,
-} from '../../experiments/run/deprecated.ts';
+} from '../../experiments/run/compare.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
@@ -38,7 +37,6 @@ import {
   textOf,
   wordsOf,
 } from '../arguments.ts';
-import { deprecatedMeasureFields } from '../deprecated.ts';
 import { configLayers, reportsAsked } from '../run-flags.ts';
 import { briefText, comparisonText, cullingHint, demoText } from '../text/compare.ts';
 import { startProgress } from '../text/progress.ts';
@@ -83,16 +81,14 @@ export async function comparePolicies(given: Arguments): Promise<void> {
     reports: reportsAsked(given),
     replace: isSet(given, 'replace'),
     names: namesOf(given),
-    check: isSet(given, 'check'),
     jobs: numberOf(given, 'jobs'),
     command: `nbos ${process.argv.slice(2).join(' ')}`,
   });
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
-  const all = withoutDeprecatedMeasures(compared);
   const isOwned = config.fixed === true || site !== undefined;
   const text = isSet(given, 'brief')
-    ? briefText(all)
-    : comparisonText(isOwned ? withoutSales(all) : all, compared.differingOptions);
+    ? briefText(compared)
+    : comparisonText(isOwned ? withoutSales(compared) : compared, compared.differingOptions);
   printResult(given, text + cullingHint(policies) + where, plainComparison(compared));
 }
 
@@ -139,7 +135,7 @@ function plainComparison({ policies, runs, ...compared }: ComparedPolicies): unk
       measures: measures.map((measured) => {
         const { name, label, unit } = measured.measure;
         const { value, difference } = measured;
-        return { name, label, unit, value, difference, ...deprecatedMeasureFields(measured) };
+        return { name, label, unit, value, difference };
       }),
     })),
     runs,
@@ -262,9 +258,7 @@ export async function demonstrate(given: Arguments): Promise<void> {
   });
   const { sessions, cells, endMs } = trace;
   const seconds = ((performance.now() - started) / 1000).toFixed(1);
-  const text = (isSet(given, 'all') ? comparisonText : demoText)(
-    withoutDeprecatedMeasures(compared),
-  );
+  const text = (isSet(given, 'all') ? comparisonText : demoText)(compared);
   const names = [AUTO.name, ...Object.keys(POLICIES)].join(', ');
   printResult(
     given,

@@ -12,7 +12,6 @@ import {
   wholeNumber,
   word,
 } from '../arguments.ts';
-import { DEPRECATED_COMPARE_FLAGS } from '../deprecated.ts';
 import { RUN_FLAGS } from '../run-flags.ts';
 import { TRACE_FLAGS, WINDOW_FLAGS } from '../trace/flags.ts';
 
@@ -105,7 +104,6 @@ export function addExperimentCommands(program: Program): void {
       events: flag('write events.csv too'),
       brief: flag('print only the main measures and one finding'),
       ...NAMES,
-      ...DEPRECATED_COMPARE_FLAGS,
       ...WINDOW_FLAGS,
       ...TRACE_FLAGS,
     },

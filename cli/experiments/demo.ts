@@ -1,12 +1,9 @@
-import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import type { ComparedPolicies, CompareOptions } from '../../experiments/run/deprecated.ts';
+import type { ComparedPolicies, CompareOptions } from '../../experiments/run/compare.ts';
 import { makeFolder } from '../../traces/files/output.ts';
-import { HEADER_FILE, readNativeHeader } from '../../traces/native/header.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
 import { synthesizeDemo } from '../../traces/synthesize/index.ts';
-import { DEPRECATED_DEMO_TRACE } from '../deprecated.ts';
 import { DEMO_CAVEAT } from '../text/compare.ts';
 
 export interface DemoOptions {
@@ -35,9 +32,6 @@ export async function runDemo({ seed, out, compare }: DemoOptions): Promise<Demo
   makeFolder(out);
   const traceFolder = join(out, 'working-day');
   writeNativeTrace(trace, traceFolder, { seed, replace: true });
-  const copy = join(out, DEPRECATED_DEMO_TRACE);
-  if (!existsSync(copy) || holdsDemoTrace(copy))
-    writeNativeTrace(trace, copy, { seed, replace: true });
   const compared = await compare({
     trace: { path: resolve(traceFolder), format: 'native' },
     policies: POLICY_NAMES,
@@ -48,12 +42,4 @@ export async function runDemo({ seed, out, compare }: DemoOptions): Promise<Demo
     caveat: DEMO_CAVEAT,
   });
   return { trace, compared, report: join(out, 'report.html'), hosts: HOSTS };
-}
-
-/** Distinguishes an earlier demo's trace from a user's folder, which must not be replaced. */
-function holdsDemoTrace(folder: string): boolean {
-  if (!existsSync(join(folder, HEADER_FILE))) return false;
-  return (
-    readNativeHeader(folder).source?.startsWith('synthetic, profile adobe-15s, 17.5 h') === true
-  );
 }

@@ -65,8 +65,6 @@ export interface Matrix {
    * plus cells.csv unless `cells` is 'none'.
    */
   readonly reports?: readonly ReportName[] | undefined;
-  /** check the scheduler's invariants after every simulation step of every run (slow) */
-  readonly check?: boolean | undefined;
 }
 
 /** The parameters of one run of an experiment: its trace, policy, cluster, options and seed. */

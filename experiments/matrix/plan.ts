@@ -36,8 +36,6 @@ export interface PlannedRun {
   readonly seed: number;
   readonly resample: boolean;
   readonly reports: readonly ReportName[];
-  /** check the scheduler's invariants after every simulation step */
-  readonly check: boolean;
 }
 
 /** One combination of an experiment's parameters, with the simulation that produces its result. */
@@ -63,7 +61,7 @@ export async function planMatrices(matrices: readonly Matrix[]): Promise<Planned
       let policy =
         named === AUTO.name ? await resolvePolicy(named, ...layersOf(point)) : policies.get(named);
       if (policy === undefined) policies.set(named, (policy = await resolved(named)));
-      planned.push({ ...point, run: await planRun(point, policy, matrix.check ?? false) });
+      planned.push({ ...point, run: await planRun(point, policy) });
     }
   }
   return planned;
@@ -85,11 +83,7 @@ async function resolved(policy: string | Policy): Promise<ResolvedPolicy> {
   return { policy: guarded, hash: `at hand ${process.pid} ${atHand++}`, file: '' };
 }
 
-async function planRun(
-  point: MatrixPoint,
-  resolved: ResolvedPolicy,
-  check: boolean,
-): Promise<PlannedRun> {
+async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<PlannedRun> {
   const { trace, seed, resample, reports } = point;
   const title = titleOf(point);
   let config: Config;
@@ -110,9 +104,6 @@ async function planRun(
     seed,
     resample,
     reports,
-    // Include `check` in the cache key, so that a run with invariant checks never reuses a result
-    // that was computed without them.
-    check,
   });
   const hash = createHash('sha256').update(identity).digest('hex').slice(0, HASH_LENGTH);
   const policyName = resolved.policy.name;
@@ -128,7 +119,6 @@ async function planRun(
     seed,
     resample,
     reports,
-    check,
   };
 }
 

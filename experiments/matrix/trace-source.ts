@@ -65,12 +65,9 @@ export interface TraceAtHand extends TraceChanges {
 /** Wraps a loaded trace, so that `JSON.stringify` writes only the trace's name and hash. */
 export class TraceInMemory {
   readonly trace: Trace;
-  /** the file from which the script loaded the trace, if known */
-  readonly origin: FileTrace | undefined;
 
-  constructor(trace: Trace, origin?: FileTrace) {
+  constructor(trace: Trace) {
     this.trace = trace;
-    this.origin = origin;
   }
 
   /** Serializes only the trace's name and hash, which identify it in cache keys and reports. */

@@ -1,13 +1,11 @@
 import { join } from 'node:path';
-import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { isAboutSales } from '../../sim/record/measures.ts';
-import { presentFigure } from '../figures/deprecated.ts';
 import type { Names } from '../figures/drawing/series-styles.ts';
 import { PARAMETER_COLUMNS, parametersOf, type ResultRow } from '../store/result.ts';
 import { writeCsv } from './csv.ts';
-import { withDeprecatedCells } from './deprecated-tables.ts';
 import { writePage } from './files.ts';
-import type { StudyFindings, Table } from './findings.ts';
+import type { Findings, Table } from './findings.ts';
 import type { Page } from './page.ts';
 import { removeListed, writeReportIndex } from './report-index.ts';
 import type { Study } from './study.ts';
@@ -21,14 +19,14 @@ import { sweptOptions, withSweptOptions } from './swept-options.ts';
 export function writeAssembled(
   study: Study,
   rows: readonly ResultRow[],
-  findings: StudyFindings,
+  findings: Findings,
   out: string,
   names?: Names,
 ): string[] {
   const { tables, figures, verdicts = [], remarks, finding } = findings;
   const files = [writeResults(join(out, 'results.csv'), rows)];
   for (const table of tables.filter(({ isForPeople }) => !isForPeople)) {
-    const inFile = withSweptOptions(withDeprecatedCells(table, rows), rows);
+    const inFile = withSweptOptions(table, rows);
     files.push(writeCsv(join(out, `${table.name}.csv`), inFile.columns, inFile.rows));
   }
   const page: Page = {
@@ -37,7 +35,7 @@ export function writeAssembled(
     verdicts,
     remarks,
     tables: rows.every(({ config }) => config.fixed) ? tables.map(withoutSalesRows) : tables,
-    figures: figures.map(presentFigure),
+    figures,
     settings: [
       ['command', study.command],
       ...study.matrices.map((m): [string, string] => [`experiment ${m.name}`, JSON.stringify(m)]),
@@ -55,9 +53,7 @@ function withoutSalesRows(table: Table): Table {
 }
 
 function writeResults(path: string, rows: readonly ResultRow[]): string {
-  const columns = columnsInFile('summary.csv')
-    .map(({ name }) => name)
-    .filter((name) => name !== 'seed');
+  const columns = SUMMARY_COLUMNS.map(({ name }) => name).filter((name) => name !== 'seed');
   const swept = sweptOptions(rows);
   return writeCsv(
     path,

@@ -1,3 +1,4 @@
+import { unitOf } from '../../core/record/columns.ts';
 import { MEASURES, type Measure } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { isSameWork, workRemarks } from '../../sim/record/work.ts';
@@ -125,7 +126,7 @@ export interface ComparedPolicy {
 
 /** One metric of one policy in a comparison, with its difference from the baseline policy. */
 export interface ComparedMeasure extends Intervals {
-  readonly measure: Measure;
+  readonly measure: Measure & { readonly unit: string };
   /**
    * Mean and confidence interval of this policy's value of the metric minus the baseline policy's
    * value. Runs are paired by seed.
@@ -169,7 +170,7 @@ function comparedPolicy(
   return {
     policy: group.policy,
     measures: measures.map((measure) => ({
-      measure,
+      measure: { ...measure, unit: unitOf(measure.name) },
       ...measureGroup(group, measure, partner),
       difference: differenceOf(group, measure, partner),
     })),

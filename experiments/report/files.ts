@@ -1,7 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
-import { deprecatedNamesOf } from '../figures/deprecated.ts';
 import { drawFigures, type Names } from '../figures/index.ts';
 import { type Page, reportPage } from './page.ts';
 
@@ -16,7 +15,6 @@ export function writePage(folder: string, page: Page, names: Names = {}): string
   };
   for (const { name, panels } of drawn.figures) {
     for (const [at, svg] of panels.entries()) write(panelPath(folder, name, at), svg);
-    for (const earlier of deprecatedNamesOf(name)) write(panelPath(folder, earlier, 0), panels[0]!);
   }
   write(join(folder, 'report.html'), reportPage(page, drawn));
   return files;
@@ -33,9 +31,16 @@ function panelsOf(folder: string, figure: string): string[] {
   return paths;
 }
 
+/** Releases up to 0.8.0 wrote copies of these figures, which must not outlive their results. */
+const COPIES: Readonly<Record<string, readonly string[]>> = {
+  subscription: ['subscription-ratio'],
+  'season-subscription': ['season-subscription-ratio'],
+  'tornado-saved_share': ['tornado-saved_pct'],
+};
+
 /** The files that `writePage` wrote for a figure. */
 export function figureFiles(folder: string, figure: string): string[] {
-  return [figure, ...deprecatedNamesOf(figure)].flatMap((name) => panelsOf(folder, name));
+  return [figure, ...(COPIES[figure] ?? [])].flatMap((name) => panelsOf(folder, name));
 }
 
 /** Reads a figure's SVG files, one per panel, back from the report's figures/ folder. */

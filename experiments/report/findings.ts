@@ -1,4 +1,3 @@
-import type { SvgFigure } from '../figures/deprecated.ts';
 import type { Figure } from '../figures/figure.ts';
 import type { Verdict } from './verdict.ts';
 
@@ -11,14 +10,6 @@ export interface Table {
   readonly isForPeople?: true;
   readonly columns: readonly string[];
   readonly rows: readonly (readonly (string | number)[])[];
-}
-
-/**
- * The tables, figures and remarks that a user-defined experiment returns from `conclude`. Unlike in
- * `Findings`, a figure may also be a finished SVG document, which is deprecated.
- */
-export interface StudyFindings extends Omit<Findings, 'figures'> {
-  readonly figures: readonly (Figure | SvgFigure)[];
 }
 
 /** The analysis of an experiment's results: the tables, figures and sentences of its report. */

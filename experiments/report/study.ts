@@ -1,6 +1,6 @@
 import type { Matrix } from '../matrix/matrix.ts';
 import type { ResultRow } from '../store/result.ts';
-import type { StudyFindings } from './findings.ts';
+import type { Findings } from './findings.ts';
 
 /** An experiment for `runExperiment`: the simulations to run, and how to analyse their results. */
 export interface Study {
@@ -12,7 +12,7 @@ export interface Study {
   /** whether `command` accepts `--only` to repeat a single run; default true */
   readonly takesOnly?: boolean;
   /** turns the results of all runs into tables and figures; by default, compares the policies */
-  readonly conclude?: (rows: readonly ResultRow[]) => Promise<StudyFindings>;
+  readonly conclude?: (rows: readonly ResultRow[]) => Promise<Findings>;
 }
 
 /** Wraps the runs defined in the experiment file `file` as a `Study` for `runExperiment`. */

@@ -13,8 +13,8 @@ import { MAX_SEEDS } from '../matrix/limits.ts';
 import { clusterLabel, type Matrix, NO_OPTIONS, policyLabel } from '../matrix/matrix.ts';
 import { TraceInMemory, type TraceSpec } from '../matrix/trace-source.ts';
 import { type Comparison, comparisonsOf } from '../report/comparison.ts';
+import { readComparisonIndex } from '../report/comparison-index.ts';
 import { comparePolicies } from '../report/conclude.ts';
-import { readComparisonIndex, writeComparisonFiles } from '../report/deprecated-files.ts';
 import type { Findings, Table } from '../report/findings.ts';
 import { hostFloorWarning } from '../report/host-floor.ts';
 import { differingOptions } from '../report/overview.ts';
@@ -46,8 +46,6 @@ export interface CompareOptions {
   readonly reports?: readonly ReportName[] | undefined;
   /** overwrite earlier results in `out` */
   readonly replace?: boolean | undefined;
-  /** @deprecated Use `simulate({ check })`. Checks the invariants after every step (slow). */
-  readonly check?: boolean | undefined;
   /** number of worker processes; the default, 0, runs all simulations in this process */
   readonly jobs?: number | undefined;
   /** the command that reproduces the comparison, shown in the report */
@@ -63,7 +61,7 @@ export interface CompareOptions {
 }
 
 const KEYS =
-  'trace policies config seeds resample out reports replace check jobs command caveat names signal onProgress onWarning';
+  'trace policies config seeds resample out reports replace jobs command caveat names signal onProgress onWarning';
 
 /** The result of simulating one policy with one seed in a comparison. */
 export interface ComparedRun {
@@ -133,7 +131,6 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
   // The warning `floor` says that the cluster's minimum size determined the GPU-hours. Keep it out
   // of the returned `warnings`, because scripts take any entry there to mean unfinished work.
   if (floor !== '') options.onWarning?.(floor);
-  const deprecated = out === undefined ? [] : writeComparisonFiles(out, rows, warn);
   const runs = rows.map(({ policy, seed, summary, folder }) => {
     return { policy: policy.label, seed, summary, folder };
   });
@@ -142,7 +139,7 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     runs,
     differingOptions: differingOptions(rows),
     warnings: [...warnings],
-    files: [...deprecated, ...files],
+    files,
   };
 }
 
@@ -164,7 +161,6 @@ async function matrixOf({
   seeds,
   resample,
   reports,
-  check,
 }: CompareOptions) {
   const spec = 'sessions' in trace ? { atHand: new TraceInMemory(trace) } : trace;
   const { hosts, gpusPerHost, fixed } = config;
@@ -179,7 +175,6 @@ async function matrixOf({
     resample: resample ?? false,
     cells: 'first-seed',
     reports: reports ?? DEFAULT_REPORTS,
-    check,
   };
   checkPolicies(labels);
   return matrix;

@@ -28,8 +28,7 @@ export interface RunOrder {
 
 /** Performs a planned run with the simulator. */
 export async function performRun({ run, folder }: RunOrder, news: RunNews): Promise<RunOutcome> {
-  const { config, reports, seed, resample, policyHash, check } = run;
-  const trace = ('atHand' in run.trace && run.trace.atHand.origin) || run.trace;
+  const { config, reports, seed, resample, policyHash } = run;
   const read = 'path' in run.trace ? (await loadFile(run.trace)).notes : [];
   const { summary, notes, warnings, timings } = await simulate({
     trace: await buildTrace(run.trace, seed, resample),
@@ -37,9 +36,8 @@ export async function performRun({ run, folder }: RunOrder, news: RunNews): Prom
     config,
     out: folder === '' ? undefined : folder,
     reports,
-    check,
     importNotes: read,
-    provenance: { source: { trace, seed, resample, policy: run.policy, policyHash } },
+    provenance: { source: { trace: run.trace, seed, resample, policy: run.policy, policyHash } },
     ...news,
   });
   return { summary, notes: byShare([...read, ...notes]).map(noteText), warnings, timings };

@@ -16,7 +16,6 @@ import type { CsvWriter } from '../../traces/files/csv.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import type { Observer } from '../engine.ts';
 import { CellStatistics } from './cell-statistics.ts';
-import { horizonOf } from './deprecated.ts';
 import { LostState } from './lost-state.ts';
 import type { Timeline } from './timeline.ts';
 
@@ -60,12 +59,6 @@ export class Recorder implements Observer {
   workGpuMsAtTraceEnd = 0;
   /** the cluster's totals at the time when the trace ends; undefined until then */
   atTraceEnd: Totals | undefined;
-  /**
-   * the time up to which the deprecated columns of summary.csv count; at or before the trace's end
-   */
-  readonly horizonMs: number;
-  /** the cluster's totals at `horizonMs`; undefined until then */
-  atHorizon: Totals | undefined;
   /** by execution id, how long each unfinished cell had been suspended when the trace ended */
   private readonly suspendedAtTraceEnd = new Map<number, number>();
   /** the cluster's totals at the time when the last session closed; undefined until then */
@@ -107,7 +100,6 @@ export class Recorder implements Observer {
     this.trace = trace;
     this.config = config;
     this.traceEndMs = traceEndMs;
-    this.horizonMs = horizonOf(trace, traceEndMs);
     this.targets = targets;
     const { count } = trace.sessions;
     this.completedCells = new Uint32Array(count);
@@ -145,7 +137,6 @@ export class Recorder implements Observer {
   }
 
   before(at: number): void {
-    if (at > this.horizonMs) this.atHorizon ??= this.totalsAt(this.horizonMs);
     if (at > this.traceEndMs && this.atTraceEnd === undefined) this.noteTraceEnd();
     this.targets.timeline?.before(at, this.state);
     if (this.state !== undefined) this.targets.gpus?.before(at, this.state);
@@ -218,7 +209,6 @@ export class Recorder implements Observer {
    * Extends the cluster's totals and timeline to the end of the trace, if the run ended earlier.
    */
   finish(): void {
-    this.atHorizon ??= this.totalsAt(this.horizonMs);
     this.atTraceEnd ??= this.totalsAt(this.traceEndMs);
     this.targets.timeline?.finish(this.state);
     this.targets.gpus?.before(this.traceEndMs, this.state!);

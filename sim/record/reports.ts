@@ -1,9 +1,8 @@
-import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { hostRow } from '../../core/record/host-row.ts';
 import type { State } from '../../core/state/state.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { withDeprecated } from './deprecated.ts';
 import type { Recorder } from './recorder.ts';
 import type { Summary } from './summary.ts';
 
@@ -51,7 +50,7 @@ export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): voi
       recorder.tctSum[id]!,
       recorder.lostSum[id]!,
     ];
-    writer.row(withDeprecated('sessions.csv', state.policy, row));
+    writer.row(row);
   }
   writer.close();
 }
@@ -59,14 +58,13 @@ export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): voi
 /** Writes hosts.csv, in the order in which hosts were asked for. */
 export function writeHosts(writer: CsvWriter | undefined, { state, endMs }: EndedRun): void {
   if (writer === undefined) return;
-  for (const host of state.hosts)
-    writer.row(withDeprecated('hosts.csv', state.policy, hostRow(state, host, endMs)));
+  for (const host of state.hosts) writer.row(hostRow(state, host, endMs));
   writer.close();
 }
 
 /** Writes summary.csv: one row. */
 export function writeSummary(writer: CsvWriter | undefined, summary: Summary): void {
   if (writer === undefined) return;
-  writer.row(columnsInFile('summary.csv').map(({ name }) => summary[name] ?? null));
+  writer.row(SUMMARY_COLUMNS.map(({ name }) => summary[name] ?? null));
   writer.close();
 }

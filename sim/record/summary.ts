@@ -7,7 +7,6 @@ import type { Oracle } from '../../traces/inspect/oracle.ts';
 import { oracleGpuMs, oracleHostGpuMs } from '../../traces/inspect/oracle.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { knowsFuture } from '../foresight.ts';
-import { deprecatedSummary } from './deprecated.ts';
 import { costOf, energyOf, hourColumns } from './hours.ts';
 import type { Recorder } from './recorder.ts';
 import { waitColumns } from './waits.ts';
@@ -102,8 +101,7 @@ export function summarize(input: SummaryInput): Summary {
   };
   const summary: Record<string, string | number> = {};
   for (const { name } of SUMMARY_COLUMNS) summary[name] = measures[name] ?? '';
-  const { horizonMs, atHorizon = done } = recorder;
-  return { ...summary, ...deprecatedSummary(summary, policy, horizonMs, atHorizon) };
+  return summary;
 }
 
 function lowerBoundGpuMs({ oracle, fastest, state, config, traceEndMs }: SummaryInput): number {

@@ -3,7 +3,6 @@ import type { State } from '../../core/state/state.ts';
 import { existingGpuMillis, subscriptionRatio } from '../../core/state/totals.ts';
 import type { CsvWriter } from '../../traces/files/csv.ts';
 import { type Oracle, wholeHostGpus } from '../../traces/inspect/oracle.ts';
-import { withDeprecated } from './deprecated.ts';
 
 /**
  * Writes timeline.csv at regular intervals. Each row shows the cluster just before the row's time.
@@ -92,6 +91,6 @@ export class Timeline {
       oracle / 1000,
       wholeHostGpus(oracle, gpus) / gpus,
     ];
-    this.writer.row(withDeprecated('timeline.csv', state.policy, row));
+    this.writer.row(row);
   }
 }

@@ -5,8 +5,7 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { INTERNAL_OPTIONS } from '../../cli/live/options/internal-options.ts';
-import { CELL_COLUMNS } from '../../core/record/columns.ts';
-import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { CELL_COLUMNS, REPORTS } from '../../core/record/columns.ts';
 import { dataFile } from '../traces/scratch.ts';
 import { works } from './here.ts';
 import { ended, filesBelow, inFolder, nbos, start, TIRESIAS, works as worksAlone } from './nbos.ts';
@@ -117,9 +116,7 @@ test('a run needs neither a folder nor a terminal: --json, --quiet', () =>
     assert.is(out, null);
     assert.equal(
       Object.keys(summary).sort(),
-      columnsInFile('summary.csv')
-        .map(({ name }) => name)
-        .sort(),
+      REPORTS['summary.csv'].map(({ name }) => name).sort(),
     );
     assert.is(summary.hosts_max, 3);
     assert.is(await works([...words, '--quiet'], dir), '');

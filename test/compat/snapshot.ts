@@ -37,7 +37,7 @@ export function assertOnlyGrows(
   if (gone.length > 0)
     problems.push(
       `${file} lists entries that are gone:${listed(gone)}\n` +
-        'Programs of users rely on them. Bring them back, as deprecated if they have a successor.',
+        'Programs of users rely on them. Bring them back, unless CONTRIBUTING.md lets them go.',
     );
   if (!record && added.length > 0)
     problems.push(

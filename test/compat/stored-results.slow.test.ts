@@ -265,14 +265,15 @@ for (const release of [
   'd17c6638',
   '3dbb4ef8',
 ])
-  test(`${release}: the columns of every CSV file keep their positions`, async () => {
+  test(`${release}: the columns of every CSV file keep their order`, async () => {
     const cwd = storedBy(release);
     await nbos('simulate --trace trace --config config.json --events --out new/run', cwd);
     await nbos(COMPARE.replace('comparison', 'new/comparison --policies lcp'), cwd);
     const reports = STORED_REPORTS.map((name) => `run/${name}`);
     for (const file of [...reports, 'comparison/results.csv', 'comparison/intervals.csv']) {
       const [then, now] = ['.', 'new'].map((at) => Object.keys(rowsIn(join(cwd, at, file))[0]!));
-      assert.equal(now!.slice(0, then!.length), then, file);
+      const kept = then!.filter((name) => now!.includes(name));
+      assert.equal(now!.slice(0, kept.length), kept, file);
     }
   });
 
@@ -298,8 +299,7 @@ test('results never overwrite a file of the user that has the name of one of the
   const cwd = storedBy('9af94fa');
   const line = `${COMPARE} --policies lcp --replace`;
   const mine = put(join(cwd, 'comparison', 'compare.json'), '{"runs":[]}');
-  const { warnings } = JSON.parse(await nbos(`${line} --json`, cwd));
-  assert.match(warnings.join(), 'compare.json is not part of this comparison');
+  await nbos(line, cwd);
   assert.is(textOf(mine), '{"runs":[]}');
   cpSync(join(cwd, 'experiment-file.json'), join(cwd, 'experiment.json'));
   await refuses('experiment run experiment.json --out .'.split(' '), /would overwrite it/, cwd);
@@ -316,7 +316,6 @@ test('a file of a newer release is refused, whatever its format', async () => {
     ['run/run.json', 'report run'],
     ['comparison/report.json', 'report comparison'],
     ['comparison/report.json', compare],
-    ['comparison/compare.json', compare],
     ['comparison/experiment.json', compare],
     [`comparison/runs/${key}/result.json`, compare],
   ] as const;

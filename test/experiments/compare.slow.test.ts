@@ -4,11 +4,8 @@ import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { POLICIES } from '../../core/policies/index.ts';
 import { REPORTS, unitOf } from '../../core/record/columns.ts';
-import { DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { measured } from '../../experiments/report/comparison.ts';
-import { DEPRECATED_MEASURES } from '../../experiments/report/deprecated-measures.ts';
-import { DEPRECATED_INTERVAL_COLUMNS } from '../../experiments/report/deprecated-tables.ts';
 import { writeReport } from '../../experiments/report/report.ts';
 import { verdictsOf } from '../../experiments/report/verdict.ts';
 import { type CompareOptions, compare } from '../../experiments/run/compare.ts';
@@ -210,8 +207,8 @@ const WITHOUT_UNIT = new Set(
 test('a name means one unit in every file, and values are in that unit', async () => {
   const out = join(SCRATCH, 'units');
   const { runs } = await compare({ trace, policies: ['reservation', 'lcp'], config, out });
-  const columns = [REPORTS, DEPRECATED_COLUMNS].flatMap((reports) => Object.values(reports).flat());
-  const known = new Set([...columns, ...DEPRECATED_INTERVAL_COLUMNS].map(({ name }) => name));
+  const columns = Object.values(REPORTS).flat();
+  const known = new Set(columns.map(({ name }) => name));
   const files = readdirSync(out, { recursive: true, encoding: 'utf8' });
   const tables = files.filter((name) => /^(runs\/.*|results|intervals)\.csv$/.test(name));
   assert.is(tables.length, 2 + 2 * 6);
@@ -223,7 +220,6 @@ test('a name means one unit in every file, and values are in that unit', async (
   let found = 0;
   for (const line of lines) {
     const measure = of(line, 'measure');
-    if (DEPRECATED_MEASURES.some(({ name }) => name === measure)) continue;
     assert.is(of(line, 'unit'), unitOf(measure), measure);
     const { summary } = runs.find(({ policy }) => policy === of(line, 'policy'))!;
     if (!(measure in summary)) continue;

@@ -95,15 +95,7 @@ test('paper prints the figures of the paper beside ours', async () => {
   const page = readFileSync(join(out, 'report.html'), 'utf8');
   assert.match(page, /class="result">Matches the paper[^<]* Does not match: [^<]*GPU-hours saved/);
   const savings = readFileSync(join(out, 'savings.csv'), 'utf8').trimEnd().split('\n');
-  assert.is(savings.length, 1 + 24 * 2 * (3 + 2), 'three measures and two deprecated ones');
-  const meansOf = (measure: string) =>
-    savings
-      .filter((line) => line.includes(`,${measure},`))
-      .map((line) => Number(line.split(',').at(-5)));
-  assert.equal(
-    meansOf('saved_pct'),
-    meansOf('saved_share').map((share) => 100 * share),
-  );
+  assert.is(savings.length, 1 + 24 * 2 * 3);
 });
 
 test('frontier marks exactly the settings that no other of their policy beats', async () => {

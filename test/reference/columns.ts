@@ -1,6 +1,5 @@
 import { REASONS, REFUSALS } from '../../core/reasons.ts';
 import { REPORTS, type ReportName, unitOf } from '../../core/record/columns.ts';
-import { columnsInFile, DEPRECATED_COLUMNS } from '../../core/record/deprecated-columns.ts';
 import { code, joinEqualRows, page, table } from './markdown.ts';
 
 export function columnsPage(): string {
@@ -22,17 +21,11 @@ export function columnsPage(): string {
 }
 
 function rowsOf(report: ReportName): string[][] {
-  const present = REPORTS[report].map(({ name, meaning }) => {
+  return REPORTS[report].map(({ name, meaning }) => {
     const unit = unitOf(name);
     const isInName = unit !== '$' && (unit !== 'share' || name.endsWith('share'));
     return [code(name), isInName ? sharedMeaning(meaning) : `${meaning} (${unit})`];
   });
-  const deprecated = DEPRECATED_COLUMNS[report].map(({ name, meaning, use }) => [
-    code(name),
-    `(deprecated) ${meaning.endsWith(use) ? meaning : `${meaning}; use ${use}`}`,
-  ]);
-  const rows = [...present, ...deprecated];
-  return columnsInFile(report).map(({ name }) => rows.find(([head]) => head === code(name))!);
 }
 
 /** Words a family of columns alike, so that they share a row. Their names tell them apart. */

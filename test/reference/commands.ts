@@ -178,12 +178,10 @@ function flagRow([name, flag]: [string, Options]): Row {
   return [code(`--${name}`), `${meaningOf(flag)}${required}`];
 }
 
-function meaningOf({ describe = '', choices, default: value, deprecated }: Options): string {
+function meaningOf({ describe = '', choices, default: value }: Options): string {
   const isListed = choices?.every((choice) => describe.includes(String(choice))) ?? true;
   return [
-    deprecated ? '(deprecated)' : '',
     describe,
-    typeof deprecated === 'string' ? `(${deprecated})` : '',
     isListed ? '' : `(${choices!.join(', ')})`,
     value === undefined ? '' : `(default ${value})`,
   ]

@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import { PROJECT_ROOT } from '../skip.ts';
 import { columnsPage } from './columns.ts';
 import { commandsPage } from './commands.ts';
-import { deprecatedPage } from './deprecated.ts';
 import { errorsPage } from './errors.ts';
 import { httpPage, openApi } from './http-api.ts';
 import { librariesPage, libraryCases } from './libraries.ts';
@@ -21,7 +20,6 @@ export function referenceFiles(): Record<string, string> {
   return {
     'columns.md': columnsPage(),
     'commands.md': commandsPage(),
-    'deprecated.md': deprecatedPage(),
     'errors.md': errorsPage(),
     'http-api.md': httpPage(routes),
     'libraries.md': librariesPage(libraryCases()),

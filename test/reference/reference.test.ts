@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { REPORTS, type ReportName } from '../../core/record/columns.ts';
-import { columnsInFile } from '../../core/record/deprecated-columns.ts';
 import { missingPython } from '../live/e2e/parts.ts';
 import { testWithPart } from '../skip.ts';
 import { sources } from '../source-files.ts';
@@ -38,7 +37,7 @@ test('a library with a known failure does not count as tested', () => {
 test('every column of every report has a row with its meaning', () => {
   for (const report of Object.keys(REPORTS) as ReportName[]) {
     const section = committed('columns.md').split(`## ${report}\n`)[1]!.split('\n## ')[0]!;
-    for (const { name } of columnsInFile(report))
+    for (const { name } of REPORTS[report])
       assert.match(
         section,
         new RegExp(`\\n[^|\\n]*\`${name}\`[^|\\n]* \\| \\S`),

@@ -27,9 +27,9 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'experiments/store/store.ts': ['`result.json`', 'the measures of one run of an experiment'],
     'experiments/store/mark.ts': ['`experiment.json`', 'the experiment last begun in a directory'],
     'experiments/report/report-index.ts': ['`report.json`', 'index of tables and figures'],
-    'experiments/report/deprecated-files.ts': [
+    'experiments/report/comparison-index.ts': [
       '`compare.json`',
-      '(deprecated) index of a comparison',
+      'index of a comparison up to 0.8.0; only read',
     ],
     'core/record/journal.ts': ['journal', "the scheduler's events and decisions, as NDJSON"],
     'core/state/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],

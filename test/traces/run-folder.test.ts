@@ -2,7 +2,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { REPORTS } from '../../core/record/columns.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { RUN_VERSION, RunFolder, readReport, readRun } from '../../traces/runs/run-folder.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
@@ -30,7 +30,7 @@ function writeRun(path: string): RunFolder {
   };
   // Cells end in another order than they are submitted.
   cells.row(
-    row(columnsInFile('cells.csv'), {
+    row(REPORTS['cells.csv'], {
       ...cell,
       cell_index: 1,
       submit_ms: 900,
@@ -38,11 +38,9 @@ function writeRun(path: string): RunFolder {
       delay_ms: 7,
     }),
   );
+  cells.row(row(REPORTS['cells.csv'], { ...cell, cell_index: 0, submit_ms: 100, duration_ms: 80 }));
   cells.row(
-    row(columnsInFile('cells.csv'), { ...cell, cell_index: 0, submit_ms: 100, duration_ms: 80 }),
-  );
-  cells.row(
-    row(columnsInFile('cells.csv'), {
+    row(REPORTS['cells.csv'], {
       ...cell,
       session_id: 'b',
       cell_index: 0,
@@ -53,14 +51,14 @@ function writeRun(path: string): RunFolder {
   cells.close();
   const sessions = run.csv('sessions.csv');
   sessions.row(
-    row(columnsInFile('sessions.csv'), {
+    row(REPORTS['sessions.csv'], {
       session_id: 'a',
       user_id: 'ann',
       start_ms: 50,
       end_ms: 2_000,
     }),
   );
-  sessions.row(row(columnsInFile('sessions.csv'), { session_id: 'b', start_ms: 60 }));
+  sessions.row(row(REPORTS['sessions.csv'], { session_id: 'b', start_ms: 60 }));
   sessions.close();
   return run;
 }
@@ -118,7 +116,7 @@ test('a cells.csv alone is a trace whose sessions follow from its cells', async 
 test('a folder is cleared of an unfinished run, kept with a finished one, left alone otherwise', async () => {
   const path = join(folder, 'again');
   const first = writeRun(path);
-  first.csv('hosts.csv').row(row(columnsInFile('hosts.csv'), {}));
+  first.csv('hosts.csv').row(row(REPORTS['hosts.csv'], {}));
   assert.ok(readdirSync(path).some((name) => name.startsWith('hosts.csv.tmp-')));
   const second = RunFolder.create(path);
   assert.equal(readdirSync(path), []);

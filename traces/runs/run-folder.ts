@@ -1,8 +1,7 @@
 import { existsSync, readdirSync, rmdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
-import { REPORTS, type ReportName } from '../../core/record/columns.ts';
-import { columnsInFile } from '../../core/record/deprecated-columns.ts';
+import { type Column, REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { CsvWriter, ESCAPES_FORMULAS, unescapeFor } from '../files/csv.ts';
 import { floats } from '../files/growable.ts';
 import { kindOf, type OnProgress } from '../files/input.ts';
@@ -11,7 +10,7 @@ import { readVersioned } from '../files/versioned.ts';
 import { tablePath } from '../native/header.ts';
 import { headersIn, readHead } from '../tables/header.ts';
 import { readTable, type TableRow } from '../tables/table.ts';
-import { COLUMNS_FROM_VERSION_1, runFromVersion1, withDeprecatedSource } from './run-version-1.ts';
+import { COLUMNS_FROM_VERSION_1, RETIRED_COLUMNS, runFromVersion1 } from './run-version-1.ts';
 
 /**
  * The metadata file of a run's result folder. It is written last, so it marks the run as finished.
@@ -89,7 +88,7 @@ export class RunFolder {
    * @throws NbosError file-unwritable
    */
   csv(name: ReportName): CsvWriter {
-    const writer = CsvWriter.open(join(this.path, name), columnsInFile(name));
+    const writer = CsvWriter.open(join(this.path, name), REPORTS[name]);
     this.#open.push(writer);
     return writer;
   }
@@ -115,7 +114,7 @@ export class RunFolder {
     const record = {
       format: RUN_FORMAT,
       version: RUN_VERSION,
-      ...withDeprecatedSource(run),
+      ...run,
       ...(escapes ? { [ESCAPES_FORMULAS]: true } : {}),
     };
     writeWholeFile(join(this.path, RUN_FILE), `${JSON.stringify(record, null, 2)}\n`);
@@ -224,7 +223,7 @@ export class ReportTable {
 
 /**
  * Loads one CSV report of a run folder, compressed or not, in any format version. `only` names the
- * columns to load. By default these are all current columns, plus any deprecated ones in the file.
+ * columns to load. By default these are all current columns, plus any retired ones in the file.
  * @throws NbosError file-not-found, file-corrupt, format-version, trace-bad-header, trace-bad-value
  */
 export async function readReport(
@@ -238,9 +237,12 @@ export async function readReport(
   const plain = unescapeFor(run);
   const migrated = run?.version === 1 ? COLUMNS_FROM_VERSION_1[name] : {};
   const inFile = headersIn(await readHead(path))[0]?.names ?? [];
-  const columns = columnsInFile(name)
-    .filter((column) => only?.includes(column.name) ?? true)
-    .filter((column) => REPORTS[name].includes(column) || inFile.includes(column.name));
+  const retired = (RETIRED_COLUMNS[name] ?? [])
+    .filter((column) => inFile.includes(column))
+    .map((column): Column => ({ name: column, kind: 'number', meaning: '' }));
+  const columns = [...REPORTS[name], ...retired].filter(
+    (column) => only?.includes(column.name) ?? true,
+  );
   const sources = columns.map((column) =>
     column.isNew && !inFile.includes(column.name) ? [] : (migrated[column.name] ?? [column.name]),
   );

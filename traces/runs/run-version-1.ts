@@ -74,7 +74,7 @@ const HOUR_MS = 3_600_000;
  * Converts the `source` field of a version 1 run.json, which says where the trace came from, to the
  * current `source.trace`. Undefined if the trace did not come from a file.
  */
-export function traceOfVersion1(source: Version1Source): TraceFile | undefined {
+function traceOfVersion1(source: Version1Source): TraceFile | undefined {
   if (typeof source.path !== 'string') return undefined;
   const { format, ...options } = source.import ?? {};
   const { windowMs, fromMs, peakGpus, seed } = source.window ?? {};
@@ -101,24 +101,21 @@ export function runFromVersion1<Run extends Members>(run: Run): Run {
   return { ...run, source: { ...source, trace, seed, resample: source.resample !== undefined } };
 }
 
-/** The members of `source` that run.json keeps for programs written against version 1. */
-export const DEPRECATED_RUN_FIELDS = [
-  { name: 'source.path', use: 'source.trace.path' },
-  { name: 'source.import', use: 'source.trace.format and source.trace.import' },
-  { name: 'source.window', use: 'source.trace.windowHours, fromHours, peakGpus and windowSeed' },
-] as const;
-
 /**
- * Adds the deprecated fields `source.path`, `source.import` and `source.window` to the content of a
- * new run.json, for older programs. Does nothing unless the run's trace came from a file.
+ * Numeric columns of version 1 that are no longer written. Releases up to 0.8.0 still wrote them,
+ * and `readReport` reads them wherever a file has them.
  */
-export function withDeprecatedSource(run: Members): Members {
-  const source = run['source'] as { readonly trace?: TraceFile } | undefined;
-  if (source?.trace?.path === undefined) return run;
-  const { path, format = 'auto', windowHours, fromHours, peakGpus, windowSeed = 1 } = source.trace;
-  const ms = (hours?: number) => (hours === undefined ? undefined : Math.round(hours * HOUR_MS));
-  const isCut = windowHours !== undefined || peakGpus !== undefined;
-  const window = { windowMs: ms(windowHours), fromMs: ms(fromHours), peakGpus, seed: windowSeed };
-  const options = { ...source.trace.import, format };
-  return { ...run, source: { ...source, path, import: options, ...(isCut && { window }) } };
-}
+export const RETIRED_COLUMNS: Readonly<Partial<Record<ReportName, readonly string[]>>> = {
+  'sessions.csv': ['migrations', 'reserved_gpu_hours'],
+  'hosts.csv': ['committed_gpu_hours'],
+  'timeline.csv': ['reserved_gpus', 'committed_gpus'],
+  'summary.csv': [
+    'horizon_ms',
+    'drained_ms',
+    'reserved_gpu_hours',
+    'committed_gpu_hours',
+    'provisioned_gpu_hours_drained',
+    'committed_gpu_hours_drained',
+    'busy_gpu_hours_drained',
+  ],
+};

@@ -4,8 +4,6 @@ import type { Logger } from 'pino';
 import type { Effect } from '../../../core/effects.ts';
 import type { Event } from '../../../core/events.ts';
 import { type CellFacts, cellRow, type Field, tctOf } from '../../../core/record/cell-row.ts';
-import { REPORTS } from '../../../core/record/columns.ts';
-import { DEPRECATED_COLUMNS } from '../../../core/record/deprecated-columns.ts';
 import { CellGpus, GpuSamples } from '../../../core/record/gpu-rows.ts';
 import { hostRow } from '../../../core/record/host-row.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
@@ -204,7 +202,7 @@ export class RunRecord {
         session.tctSum,
         session.lostMs,
       ];
-      writer.row(withRenamed('sessions.csv', row));
+      writer.row(row);
     }
     writer.close();
   }
@@ -213,18 +211,9 @@ export class RunRecord {
     const { loop } = this.#options;
     const { state } = loop.core;
     const now = loop.now();
-    for (const host of state.hosts) writer.row(withRenamed('hosts.csv', hostRow(state, host, now)));
+    for (const host of state.hosts) writer.row(hostRow(state, host, now));
     writer.close();
   }
-}
-
-/**
- * Appends the report's deprecated columns to a row. They are old names of current columns, so they
- * repeat those columns' values.
- */
-function withRenamed(report: 'sessions.csv' | 'hosts.csv', row: Field[]): Field[] {
-  const positionOf = (name: string): number => REPORTS[report].findIndex((c) => c.name === name);
-  return [...row, ...DEPRECATED_COLUMNS[report].map(({ use }) => row[positionOf(use)] ?? null)];
 }
 
 /**
