@@ -3,18 +3,17 @@ import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
 import { AUTO, autoPolicy } from '../core/auto-policy.ts';
-import { resolveConfig } from '../core/config/config.ts';
-import type { Config, PartialConfig } from '../core/config/options.ts';
+import type { PartialConfig } from '../core/config/options.ts';
 import { suggestion } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
-import { PLACEMENTS } from '../core/placements/index.ts';
 import { POLICIES } from '../core/policies/index.ts';
 import { type Policy, SHAPES } from '../core/policies/policy.ts';
-import { checkConfig, parseConfig } from '../traces/files/config.ts';
+import { parseConfig } from '../traces/files/config.ts';
 import { noteForesight } from './foresight.ts';
 import { guardPolicy } from './policy-guard.ts';
 import { throwSite } from './policy-stack.ts';
-import { withSizesAsGiven } from './scenarios.ts';
+
+export { configFor } from './run-config.ts';
 
 /** A loaded policy, with the path and hash of its source file if it is not built in. */
 export interface ResolvedPolicy {
@@ -60,48 +59,6 @@ export async function resolvePolicy(
 
 function isPath(word: string): boolean {
   return /[/\\]/.test(word) || /\.[cm]?[jt]s$/.test(word);
-}
-
-/**
- * Builds and validates a run's configuration. The policy's defaults override the global defaults,
- * and the `given` layers override both. On fewer hosts than the policy's replicas, the default is one
- * replica, as in a live system.
- */
-export function configFor(policy: Policy, ...given: readonly PartialConfig[]): Config {
-  const layers = given.map(withSizesAsGiven);
-  const usual = resolveConfig(policy.defaults, ...layers);
-  const isCramped = policy.container === 'session' && usual.replicas > usual.hosts;
-  const config = isCramped ? resolveConfig(policy.defaults, { replicas: 1 }, ...layers) : usual;
-  checkConfig(config);
-  if (!Object.hasOwn(PLACEMENTS, config.placement))
-    throw new NbosError(
-      'policy-unknown',
-      `no placement is named "${config.placement}"`,
-      suggestion(config.placement, Object.keys(PLACEMENTS)),
-    );
-  if (config.queueOrder === 'policy' && policy.order === undefined)
-    throw new NbosError(
-      'config-bad-value',
-      `queueOrder=policy: the policy ${policy.name} has no function \`order\``,
-      'Choose fifo or sjf, or a policy that has one.',
-    );
-  // A policy that declares no options accepts any `policyOptions`, so that one configuration can
-  // compare it with a policy that does declare them.
-  const own = Object.keys(policy.options ?? config.policyOptions);
-  const unknown = Object.keys(config.policyOptions).find((name) => !own.includes(name));
-  if (unknown !== undefined)
-    throw new NbosError(
-      'config-unknown-key',
-      `policyOptions: the policy ${policy.name} has no option "${unknown}"`,
-      suggestion(unknown, own),
-    );
-  if (config.replicas > 1 && !policy.replicated)
-    throw new NbosError(
-      'config-bad-value',
-      `replicas=${config.replicas}: the policy ${policy.name} does not replicate kernels`,
-      'Leave replicas at 1, or choose a policy whose `replicated` is true.',
-    );
-  return config;
 }
 
 async function loadPolicyFile(path: string): Promise<ResolvedPolicy> {

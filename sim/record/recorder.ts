@@ -23,7 +23,7 @@ import type { Timeline } from './timeline.ts';
 export interface RecorderTargets {
   readonly cells?: CsvWriter | undefined;
   readonly events?: CsvWriter | undefined;
-  readonly timeline?: Timeline | undefined;
+  readonly timeline?: Pick<Timeline, 'before' | 'finish' | 'warnings'> | undefined;
   readonly gpus?: GpuSamples | undefined;
   /** selects the sessions whose cells count in the cell statistics; default: all */
   readonly counts?: ((session: number) => boolean) | undefined;

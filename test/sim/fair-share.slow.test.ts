@@ -1,10 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { checkConfig } from '../../core/config/check.ts';
 import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { Core } from '../../core/scheduler.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
-import { checkConfig } from '../../traces/files/config.ts';
 import {
   DAY_MS,
   greedy,

@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { checkConfig } from '../../core/config/check.ts';
 import { resolveConfig } from '../../core/config/config.ts';
 import { OPTIONS } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import {
-  checkConfig,
   configTable,
   parseConfig,
   parseSettings,

@@ -5,7 +5,7 @@ import { NbosError } from '../../core/errors.ts';
 import { type Unescape, unescapeFor } from '../files/csv.ts';
 import { joinProgress, type OnProgress, readBytes } from '../files/input.ts';
 import { TraceBuilder } from '../native/build.ts';
-import { readColumnsFile } from '../native/columns.ts';
+import { readColumnsFile } from '../native/columns-reader.ts';
 import { MAX_GPU_MEMORY_MB } from '../native/gpu-memory.ts';
 import {
   CELLS_FILE,

@@ -4,7 +4,7 @@ import { NbosError } from '../../core/errors.ts';
 import { resolveImportOptions } from '../formats/import-options.ts';
 import { type LoadedTrace, type LoadOptions, loadTrace } from '../formats/load.ts';
 import { readNativeTables } from '../formats/native.ts';
-import { readColumnsFile } from '../native/columns.ts';
+import { readColumnsFile } from '../native/columns-reader.ts';
 import { COLUMNS_FILE, readNativeHeader } from '../native/header.ts';
 import { byShare, NoteList } from '../native/notes.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';

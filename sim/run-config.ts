@@ -1,0 +1,75 @@
+import { checkConfig } from '../core/config/check.ts';
+import { resolveConfig } from '../core/config/config.ts';
+import {
+  type Config,
+  OPTIONS,
+  type OptionName,
+  type PartialConfig,
+} from '../core/config/options.ts';
+import { suggestion } from '../core/config/suggest.ts';
+import { NbosError } from '../core/errors.ts';
+import { PLACEMENTS } from '../core/placements/index.ts';
+import type { Policy } from '../core/policies/policy.ts';
+import { withSizesAsGiven } from './scenarios.ts';
+
+/**
+ * Builds and validates a run's configuration. The policy's defaults override the global defaults,
+ * and the `given` layers override both. On fewer hosts than the policy's replicas, the default is one
+ * replica, as in a live system.
+ */
+export function configFor(policy: Policy, ...given: readonly PartialConfig[]): Config {
+  const layers = given.map(withSizesAsGiven);
+  const usual = resolveConfig(policy.defaults, ...layers);
+  const isCramped = policy.container === 'session' && usual.replicas > usual.hosts;
+  const config = isCramped ? resolveConfig(policy.defaults, { replicas: 1 }, ...layers) : usual;
+  checkConfig(config);
+  if (!Object.hasOwn(PLACEMENTS, config.placement))
+    throw new NbosError(
+      'policy-unknown',
+      `no placement is named "${config.placement}"`,
+      suggestion(config.placement, Object.keys(PLACEMENTS)),
+    );
+  if (config.queueOrder === 'policy' && policy.order === undefined)
+    throw new NbosError(
+      'config-bad-value',
+      `queueOrder=policy: the policy ${policy.name} has no function \`order\``,
+      'Choose fifo or sjf, or a policy that has one.',
+    );
+  // A policy that declares no options accepts any `policyOptions`, so that one configuration can
+  // compare it with a policy that does declare them.
+  const own = Object.keys(policy.options ?? config.policyOptions);
+  const unknown = Object.keys(config.policyOptions).find((name) => !own.includes(name));
+  if (unknown !== undefined)
+    throw new NbosError(
+      'config-unknown-key',
+      `policyOptions: the policy ${policy.name} has no option "${unknown}"`,
+      suggestion(unknown, own),
+    );
+  if (config.replicas > 1 && !policy.replicated)
+    throw new NbosError(
+      'config-bad-value',
+      `replicas=${config.replicas}: the policy ${policy.name} does not replicate kernels`,
+      'Leave replicas at 1, or choose a policy whose `replicated` is true.',
+    );
+  return config;
+}
+
+/** Merges layers of options into one, from which `configFor` makes the same configuration. */
+export function mergeOptions(...layers: readonly PartialConfig[]): PartialConfig {
+  const entries = layers.flatMap((layer) => Object.entries(withSizesAsGiven(layer)));
+  return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
+}
+
+/**
+ * Infers the options that were chosen for a run from its configuration: those that differ from its
+ * policy's defaults. They describe the cluster, and so also apply under another policy.
+ */
+export function nonDefaultOptions(config: Config, policy: Policy | undefined): PartialConfig {
+  const usual = resolveConfig(policy?.defaults ?? {});
+  const names = (Object.keys(OPTIONS) as OptionName[]).filter(
+    (name) => JSON.stringify(usual[name]) !== JSON.stringify(config[name]),
+  );
+  const chosen = Object.fromEntries(names.map((name) => [name, config[name]]));
+  // Alone, `modelSizesMb` would override the sizes in the trace.
+  return 'modelSizesMb' in chosen ? { ...chosen, modelSizesFrom: config.modelSizesFrom } : chosen;
+}
