@@ -13,8 +13,3 @@ export function percent(share: number): string {
   const digits = { minimumFractionDigits: 1, maximumFractionDigits: 1 };
   return Number.isFinite(share) ? `${(100 * share).toLocaleString('en-US', digits)} %` : '-';
 }
-
-/** The day of a time in ms since the epoch, in UTC, such as 2027-01-12. */
-export function dayOf(dateMs: number): string {
-  return new Date(dateMs).toISOString().slice(0, 10);
-}

@@ -157,6 +157,11 @@ export function shutdownStateName({ number }: ShutdownState): string {
   return `shutdown-${number}`;
 }
 
+/** The day in UTC until which such a state is kept, as in 2027-01-12. */
+export function dayOf(dateMs: number): string {
+  return new Date(dateMs).toISOString().slice(0, 10);
+}
+
 /** An operator has continued the kernel without a majority of its replicas. */
 export interface Recovered {
   /** The first member of the new Raft group. Lower numbers belong to the old one. */

@@ -226,8 +226,12 @@ async function run(words: readonly string[]): Promise<boolean> {
   const quiet = `${silent.length} in silence (${unknown.length} of them unknown)`;
   const [still, moved] = seconds.map((each) => `${each.toFixed(0)} s`);
   const free = all.length - moves.tied.size;
-  const movesText = `${moves.moved} ran on another host than the one before, ${moves.pinned} stayed with what cannot move
-${free} of ${all.length} notebooks (${((100 * free) / all.length).toFixed(0)} %) can move before every cell`;
+  const freeShare = ((100 * free) / all.length).toFixed(0);
+  const movesText = [
+    `${moves.moved} ran on another host than the one before`,
+    `${moves.pinned} stayed with what cannot move`,
+    `${free} of ${all.length} notebooks (${freeShare} %) can move before every cell`,
+  ].join('\n');
   const ratio = (seconds[1] / seconds[0]).toFixed(2);
   const other = HIBERNATES ? 'hibernate' : MOVES ? 'move' : 'stay';
   console.log(`

@@ -64,7 +64,7 @@ export const TRIAL_MB = 32;
 const RETRY_MS = 10_000;
 const MAX_RETRY_MS = 24 * 3_600_000;
 /**
- * The longest time that a cell waits for a first trial of parking. A trial never runs beside a cell,
+ * How long a cell waits for a first trial of parking. A trial never runs beside a cell,
  * so one that is cut short may leave parking off until the cell ends.
  */
 const MAX_FIRST_TRIAL_MS = 60_000;

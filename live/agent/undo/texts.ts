@@ -1,5 +1,5 @@
-import { dayOf } from '../../../core/text.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
+import { dayOf } from '../../log/entries.ts';
 import { CHANGED_NAMES } from '../../log/history.ts';
 import type { Condition, Origin } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';

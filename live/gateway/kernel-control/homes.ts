@@ -31,7 +31,7 @@ type Spread = z.infer<typeof SPREAD>;
 export type HomesFile = StateFile<z.infer<typeof HOMES>>;
 
 /**
- * Remembers the hosts of each kernel that has variables. A gateway that starts while those hosts are
+ * Remembers the hosts of each kernel with variables. A gateway that starts while those hosts are
  * away, or have lost their logs, would otherwise give the kernel's notebook an empty one.
  */
 export class Homes {
@@ -83,7 +83,7 @@ export class Homes {
 }
 
 /**
- * The entries of the table's kernels. A kernel that no host has keeps its old entry until the kernel
+ * The entries of the table's kernels. A kernel on no host keeps its old entry until the kernel
  * is deleted, archived or restored.
  */
 function updated<Entry extends Home | Spread>(

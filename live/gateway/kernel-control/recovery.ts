@@ -310,8 +310,7 @@ export class Recovery {
   #addLost(stored: StoredKernel): void {
     const { table, loop, log, onNamed } = this.#options;
     if (this.#isForeign(stored)) return;
-    const kernel = kernelOf(stored, table.newSession(), 'lost');
-    kernel.own.life.isUnreported = true;
+    const kernel = kernelOf(stored, table.newSession(), 'unreported');
     table.add(kernel);
     onNamed(kernel);
     log.warn({ kernel: kernel.id }, 'no host has the log of a kernel: it returns from the store');

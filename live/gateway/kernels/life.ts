@@ -221,7 +221,7 @@ export class Life {
   /** The replica with the kernel's only up-to-date copy, while the kernel waits for its host. */
   awaited: Member | undefined;
   /** This gateway knows only the kernel's host, which has not reported its cells and variables. */
-  isUnreported = false;
+  isUnreported: boolean;
   /** earliest time to ask whether the store is up to date after all, while the kernel waits */
   askStoreAt = 0;
   /** members whose logs are replaced for good once a restore has succeeded */
@@ -239,13 +239,14 @@ export class Life {
 
   constructor(
     meta: KernelMeta,
-    log: 'on-hosts' | 'archived' | 'lost' = 'on-hosts',
+    log: 'on-hosts' | 'archived' | 'lost' | 'unreported' = 'on-hosts',
     beginsEmpty = false,
   ) {
     this.meta = meta;
     this.created = log !== 'on-hosts';
     this.everReady = log === 'archived' || meta.visits === true;
-    this.log = { is: log };
+    this.isUnreported = log === 'unreported';
+    this.log = { is: log === 'unreported' ? 'lost' : log };
     this.beginsEmpty = beginsEmpty;
   }
 }

@@ -1,6 +1,10 @@
-import { dayOf } from '../../../core/text.ts';
 import { LAST_WORDS } from '../../exit-diagnosis.ts';
-import { type ShutdownState, type StartLosses, shutdownStateName } from '../../log/entries.ts';
+import {
+  dayOf,
+  type ShutdownState,
+  type StartLosses,
+  shutdownStateName,
+} from '../../log/entries.ts';
 
 /** Something that happened to a kernel between cells, and that its user must learn. */
 export type KernelNotice =

@@ -59,7 +59,7 @@ export function repliedIn(reports: Iterable<KernelReport>): number | undefined {
 export function kernelOf(
   best: StoredKernel,
   session: number,
-  log?: 'archived' | 'lost',
+  log?: 'archived' | 'lost' | 'unreported',
 ): LiveKernel {
   const life = new Life(best.meta, log, best.beginsEmpty);
   const kernel = new LiveKernel(life, session);

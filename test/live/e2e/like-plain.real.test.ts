@@ -1,5 +1,13 @@
 // time-limit: 1200 s
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'uvu';
@@ -10,6 +18,7 @@ import { seedCount, seedsWith } from '../../seeds.ts';
 import { testWithPart } from '../../skip.ts';
 import { ownCache } from '../own-cache.ts';
 import {
+  busyStepsOf,
   endingStepsOf,
   FIRST_CELL,
   PROBES,
@@ -19,6 +28,7 @@ import {
   tightDayOf,
   writeFiles,
 } from './like-plain.ts';
+import { DAY_MS, MovableClock } from './movable-clock.ts';
 import { Neighbour } from './neighbour.ts';
 import { NotebookClient } from './notebook-client.ts';
 import { missingKernel } from './parts.ts';
@@ -27,9 +37,8 @@ import { LONG_HOST_TIMEOUT, System } from './system.ts';
 
 /**
  * Runs a random notebook on a plain ipykernel and on one server, while its modules, packages and
- * files change. Only the second kernel hibernates and crashes. In the second test it has three
- * replicas, and in the third its process ends in every way. In the last, its server has little
- * memory, a small disk, and a neighbour that fills either.
+ * files change. Only the second kernel hibernates and crashes. Each cell gives the plain kernel's
+ * result, unless an error has stopped a cell and named the cause, or the user asked for the loss.
  */
 
 const PROBE_CELL = `import json as _json
@@ -38,6 +47,8 @@ def _shown(text):
     except Exception as error: return type(error).__name__
 print(_json.dumps([_shown(text) for text in ${JSON.stringify(PROBES.map(({ code }) => code))}]))`;
 
+const PIN_WAIT_MS = 300;
+
 const NOTEBOOK = JSON.stringify({
   nbformat: 4,
   nbformat_minor: 5,
@@ -45,8 +56,23 @@ const NOTEBOOK = JSON.stringify({
   cells: [{ cell_type: 'raw', source: 'x', metadata: {} }],
 });
 
+interface Site {
+  readonly system: System;
+  readonly server: StockServer;
+  readonly workspace: string;
+  /** Only where days pass. There the notebook also uses a GPU. */
+  readonly clock?: MovableClock | undefined;
+  readonly neighbour?: Neighbour;
+}
+
 class Pair {
+  /** The errors that have stopped a cell, and the notes on losses that the user has asked for. */
   readonly notes: string[] = [];
+  /** Whether a crash, an edit or a shortage since the last cell allows the next one to stop. */
+  mayStop = false;
+  /** Whether the user has asked for a loss since the last cell. */
+  #hasAsked = false;
+  readonly #gpus: string;
   /** Whether a cell has changed `nets.best` after the warning that such changes are not kept. */
   #ignoredWarning = false;
   readonly #system: System;
@@ -55,21 +81,22 @@ class Pair {
   #shutdowns = 0;
   readonly #clients: [ours: NotebookClient, plain: NotebookClient];
 
-  private constructor(system: System, name: string, plain: NotebookClient) {
+  private constructor(system: System, name: string, plain: NotebookClient, gpus: string) {
     this.#system = system;
+    this.#gpus = gpus;
     this.#name = name;
     this.#clients = [plain, plain];
   }
 
-  static async open(system: System, workspace: string, name: string, plain: NotebookClient) {
-    const pair = new Pair(system, name, plain);
+  static async open({ system, workspace, clock }: Site, name: string, plain: NotebookClient) {
+    const pair = new Pair(system, name, plain, clock ? '1' : '0');
     writeFileSync(join(workspace, name), NOTEBOOK);
     await pair.#open();
     return pair;
   }
 
   async #open(): Promise<void> {
-    const env = { KERNEL_GPUS: '0', JPY_SESSION_NAME: this.#name };
+    const env = { KERNEL_GPUS: this.#gpus, JPY_SESSION_NAME: this.#name };
     const { id, client } = await this.#system.notebook(env);
     this.#id = id;
     this.#clients[0] = client;
@@ -92,7 +119,13 @@ class Pair {
     this.#clients[0].close();
     await this.#system.json(`/api/kernels/${this.#id}`, { method: 'DELETE' });
     await this.#open();
-    await this.#ours(`%undo shutdown-${++this.#shutdowns}`);
+    this.mayStop = false;
+    assert.match((await this.#ours("print('numbers' in dir())")).text, /^False/);
+    this.#hasAsked = true;
+    await this.#clients[0].run(`%undo shutdown-${++this.#shutdowns}`).then(({ text, reply }) => {
+      assert.is(reply['status'], 'ok', String(reply['evalue']));
+      this.notes.push(text);
+    });
   }
 
   async restartSite(): Promise<void> {
@@ -119,6 +152,7 @@ class Pair {
       ...(`${made.stdout}${made.stderr}`.match(/Not saved, and so not in the fork.*/g) ?? []),
     );
     await this.close();
+    this.#hasAsked = true;
     this.#name = name;
     await this.#open();
   }
@@ -128,11 +162,61 @@ class Pair {
     await this.#system.fetch(`/api/kernels/${this.#id}?final=true`, { method: 'DELETE' });
   }
 
+  /** Runs a cell again if a loss has stopped it. */
   async #ours(code: string) {
-    const ran = await this.#clients[0].run(code, { metadata: { cellId: 'a' } });
+    const run = () => this.#clients[0].run(code, { metadata: { cellId: 'a' } });
+    let ran = await run();
+    if (ran.reply['ename'] === 'StateChanged') {
+      assert.ok(this.mayStop, `nothing excuses this error: ${ran.reply['evalue']}`);
+      this.notes.push(String(ran.reply['evalue']));
+      ran = await run();
+      assert.is.not(ran.reply['ename'], 'StateChanged', `stopped twice: ${ran.reply['evalue']}`);
+    }
     const { text, notes } = shownBy(ran.outputs, ran.reply);
-    this.notes.push(...notes);
+    if (this.#hasAsked) this.notes.push(...notes);
+    this.mayStop = false;
+    this.#hasAsked = false;
     return { text, reply: ran.reply };
+  }
+
+  /** Waits until the site has hibernated the kernel, or knows why it must not. */
+  async idleDays(clock: MovableClock): Promise<void> {
+    clock.pass(4);
+    await this.#system.until('the idle hour has been applied', async () => {
+      const { state, pinned, idleMs = 0 } = await this.#system.kernel(this.#id);
+      return state === 'asleep' || (idleMs > 3 * DAY_MS && pinned.length > 0);
+    });
+  }
+
+  /** Compares while a neighbour has the GPU of the kernel's host, or until the cell waits for it. */
+  async crowd(workspace: string): Promise<void> {
+    const system = this.#system;
+    const hostOf = async (id: string): Promise<string | undefined> => {
+      const { replicas, executor } = await system.kernel(id);
+      return replicas.find((each) => each.id === executor)?.host;
+    };
+    await this.pid();
+    const host = await hostOf(this.#id);
+    const neighbours: string[] = [];
+    const leave = (id: string) => system.fetch(`/api/kernels/${id}?final`, { method: 'DELETE' });
+    do {
+      const { id, client } = await system.notebook({ KERNEL_GPUS: '1' });
+      const mark = join(workspace, id);
+      neighbours.unshift(id);
+      const holds = `import signal; open(${JSON.stringify(mark)}, 'w').close(); signal.pause()`;
+      client.execute(holds).done.catch(() => undefined);
+      await system.until('a neighbour runs', async () => existsSync(mark));
+    } while ((await hostOf(neighbours[0]!)) !== host);
+    await Promise.all(neighbours.slice(1).map(leave));
+    let isOver = false;
+    const compared = this.compare(false).finally(() => {
+      isOver = true;
+    });
+    const released = system.until('the cell has run, or waits for its host', async () => {
+      const { queue, pinned } = await system.kernel(this.#id);
+      return isOver || (pinned.length > 0 && (queue[0]?.sinceMs ?? 0) > 2 * PIN_WAIT_MS);
+    });
+    await Promise.all([compared, released.then(() => leave(neighbours[0]!))]);
   }
 
   /** A user whose cell meets a placeholder sees an error, so the plain kernel skips that cell. */
@@ -169,6 +253,8 @@ class Pair {
   async hibernate(force: boolean): Promise<void> {
     const request = { method: 'POST', body: JSON.stringify({ force }) };
     const answer = await this.#system.fetch(`/nbos/kernels/${this.#id}/sleep`, request);
+    this.#hasAsked ||= force;
+    if (force) this.notes.push(...(await this.#system.kernel(this.#id)).pinned);
     assert.ok(answer.ok || (!force && answer.status === 409), await answer.text());
   }
 
@@ -208,10 +294,10 @@ function filesIn(folder: string): Record<string, string> {
 }
 
 async function perform(
+  { workspace, clock, neighbour }: Site,
   pair: Pair,
   folders: readonly string[],
   step: Step,
-  neighbour?: Neighbour,
 ): Promise<void> {
   const pid = 'mustEnd' in step ? await pair.pid() : undefined;
   if (step.is === 'cell') await pair.cell(step.code);
@@ -222,6 +308,8 @@ async function perform(
   else if (step.is === 'restart the site') await pair.restartSite();
   else if (step.is === 'move') await pair.move();
   else if (step.is === 'fork') await pair.fork();
+  else if (step.is === 'idle days') await pair.idleDays(clock!);
+  else if (step.is === 'crowd') await pair.crowd(workspace);
   else if (step.is === 'fill disk') neighbour!.fillDisk();
   else if (step.is === 'fill memory') await neighbour!.fillMemory();
   else if (step.is === 'make room') await neighbour!.leave();
@@ -229,22 +317,18 @@ async function perform(
     const hasFitted = await pair.checkpoint(neighbour!.disk, step.mb);
     if (!neighbour!.hasFilledDisk) assert.is(hasFitted, step.fits, `whether ${step.mb} MB fit`);
   } else await pair.compare(false);
+  pair.mayStop ||=
+    neighbour !== undefined || ['change', 'crash', 'restart the site'].includes(step.is);
   if (pid !== undefined) assert.is.not(await pair.pid(), pid, `${step.name} ends the process`);
   assert.equal(filesIn(folders[0]!), filesIn(folders[1]!), `the files after ${step.name}`);
 }
 
-async function runSeed(
-  system: System,
-  server: StockServer,
-  workspace: string,
-  seed: number,
-  steps: readonly Step[],
-  neighbour?: Neighbour,
-) {
+async function runSeed(site: Site, seed: number, steps: readonly Step[]) {
+  const { system, server, workspace, neighbour } = site;
   const folders = ['ours', 'plain'].map((side) => join(workspace, `${side}-${seed}`));
   const plainId = await server.kernel();
   const plain = await NotebookClient.open(server.url, server.token, plainId);
-  const pair = await Pair.open(system, workspace, `${seed}.ipynb`, plain);
+  const pair = await Pair.open(site, `${seed}.ipynb`, plain);
   const done: string[] = [];
   try {
     for (const folder of folders) {
@@ -257,11 +341,12 @@ async function runSeed(
     assert.is((await system.kernel(pair.id)).replicas.length, replicas);
     for (const step of steps) {
       done.push(step.name);
-      await perform(pair, folders, step, neighbour);
+      await perform(site, pair, folders, step);
     }
     await pair.compare(false);
     done.push('repair');
     for (const folder of folders) repairCode(folder);
+    pair.mayStop = true;
     await neighbour?.leave();
     if (neighbour) await pair.cell('table, rows = table[-9:].copy(), rows[-9:]');
     await pair.saved(['not-saved']);
@@ -282,7 +367,7 @@ async function runSeed(
 ownCache();
 const SITES = [
   {
-    what: 'a notebook is as on a plain kernel, or is told',
+    what: 'a cell gives the result of a plain kernel, or stops with our error',
     words: ['--hosts', '1'],
     seeds: seedsWith(seedCount(8), [900_005, 1_100_003]),
     stepsOf,
@@ -299,6 +384,22 @@ const SITES = [
     seeds: seedsWith(seedCount(4), []),
     stepsOf: endingStepsOf,
   },
+  {
+    what: 'the same with idle days, crowded hosts and shutdowns',
+    // By default, time ends no process. The idle hour is that of a rented machine.
+    words: [
+      '--hosts',
+      '3',
+      '--gpus-per-host',
+      '1',
+      '--set',
+      'hibernateAfterMin=60',
+      '--set',
+      `pinWaitMs=${PIN_WAIT_MS}`,
+    ],
+    seeds: seedsWith(seedCount(4), []),
+    stepsOf: busyStepsOf,
+  },
 ];
 
 /** Replicas that take turns change the process with every cell. */
@@ -310,10 +411,12 @@ for (const site of SITES)
   testWithPart(test, missingKernel, site.what, async () => {
     const workspace = mkdtempSync(join(tmpdir(), 'nbos-like-plain-'));
     const server = await StockServer.start('python3', workspace);
-    const system = await System.up([...site.words, '--workspace', workspace, ...LONG_HOST_TIMEOUT]);
+    const clock = site.stepsOf === busyStepsOf ? new MovableClock(workspace) : undefined;
+    const words = [...site.words, '--workspace', workspace, ...LONG_HOST_TIMEOUT];
+    const system = await System.up(words, undefined, clock?.prefix);
     try {
       for (const seed of site.seeds)
-        await runSeed(system, server, workspace, seed, site.stepsOf(seed));
+        await runSeed({ system, server, workspace, clock }, seed, site.stepsOf(seed));
     } finally {
       server.stop();
       await system.stop();
@@ -342,9 +445,11 @@ testWithPart(
           // The service's own memory comes on top, as does the disk, which is a tmpfs.
           machine.memory.limit(machine.memory.usedMb() + diskMb + memoryMb);
           const neighbour = new Neighbour(machine, 0.9 * memoryMb - PLAIN_MB - valuesMb);
-          await runSeed(machine.system, server, workspace, seed, steps, neighbour).finally(() =>
-            neighbour.leave(),
-          );
+          await runSeed(
+            { system: machine.system, server, workspace, neighbour },
+            seed,
+            steps,
+          ).finally(() => neighbour.leave());
         });
       }
     } finally {

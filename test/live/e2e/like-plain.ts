@@ -20,12 +20,12 @@ export type Step = { readonly name: string } & (
   | { readonly is: 'checkpoint'; readonly mb: number; readonly fits: boolean }
   | { readonly is: 'change'; make(folder: string): void }
   | { readonly is: (typeof ENDINGS)[number]; readonly mustEnd?: boolean }
-  | { readonly is: 'compare' | 'fill disk' | 'fill memory' | 'make room' }
+  | { readonly is: 'compare' | 'idle days' | 'crowd' | 'fill disk' | 'fill memory' | 'make room' }
 );
 
 interface Probe {
   readonly code: string;
-  /** A note that matches excuses a difference. Without it, the value must always be equal. */
+  /** Only an error that matches excuses a difference. Without it, the value is always equal. */
   readonly cause?: RegExp;
   /** Whether the value must be equal again once modules and packages are as at first. */
   readonly returns?: boolean;
@@ -61,7 +61,7 @@ _hidden = [0]
 def set_depth(depth): _hidden[0] = depth
 def depth(): return _hidden[0]
 `;
-const STORE = `import graphs, io, logging, queue, socket, sqlite3, threading
+const STORE = `import functools, graphs, io, logging, queue, socket, sqlite3, threading
 graph, jobs, text = graphs.Graph(), queue.Queue(), io.StringIO()
 log, lock, client = logging.getLogger('store'), threading.Lock(), graphs.Graph()
 client.link = socket.socket()
@@ -77,9 +77,11 @@ add = make_counter()
 def recent(*items, seen=[]):
     seen += items
     return seen
+split = functools.cache(lambda: tuple(recent()))
 `;
 
-export const FIRST_CELL = `import logging, numpy, sys
+export const FIRST_CELL = `import logging, numpy, sys, tempfile
+layers, frozen, batches, scratch, split = [[1], [2]], set(), None, None, None
 table, rows = numpy.zeros(1), []
 sys.path.append(os.path.abspath('site-packages'))
 sys.path.append(os.path.abspath('lib/site-packages'))
@@ -119,6 +121,10 @@ export const PROBES: readonly Probe[] = [
     cause: /fitter was \S+ and is|`model`.* not be loaded/,
     returns: true,
   },
+  { code: 'split and split == store.split()', cause: /lost their cached results/ },
+  { code: '[id(each) in frozen for each in layers]', cause: /frozen: it has the id/ },
+  { code: 'batches and batches.gi_frame.f_locals.get("n")', cause: /batches/ },
+  { code: 'scratch and os.path.isdir(scratch.name)', cause: /scratch/ },
   { code: 'tracker and tracker.SEEN', cause: /`import tracking`/ },
   { code: 'tokens.tolist()', cause: /tokens\.bin|`tokens`/ },
   { code: 'lines.tell()', cause: /lines\.txt|`lines`/ },
@@ -196,6 +202,15 @@ function callsWith(n: number): string[] {
   ];
 }
 
+/** Cells after which only this process gives plain Jupyter's results, and one that ends that. */
+const TYING_CELLS = [
+  'frozen = {id(layers[0])}',
+  'batches = (n for n in range(99)); next(batches)',
+  "scratch = tempfile.TemporaryDirectory(dir='/tmp')",
+  'split = store.split(); store.recent(0)',
+  'frozen, batches, scratch, split = set(), None, None, None; store.split.cache_clear()',
+];
+
 function changesWith(n: number): Record<string, (folder: string) => void> {
   const edit = (from: string, to: string) => (folder: string) =>
     write(folder, 'nets.py', NETS.replace(from, to));
@@ -229,6 +244,18 @@ export function stepsOf(seed: number): Step[] {
     if (is !== 'change') return { is, name: is };
     const [name, make] = pick(Object.entries(changesWith(n)));
     return { is, name, make };
+  });
+}
+
+/** The steps of `stepsOf`, between which days pass and a neighbour takes the host's only GPU. */
+export function busyStepsOf(seed: number): Step[] {
+  const random = seedrandom.alea(`busy ${seed}`);
+  const pick = <T>(items: readonly T[]): T => items[Math.floor(random() * items.length)]!;
+  const steps = stepsOf(seed).slice(0, STEPS / 2);
+  return steps.flatMap((step): Step[] => {
+    const code = pick([...TYING_CELLS, TYING_CELLS.at(-1)!]);
+    const is = pick(['idle days', 'crowd', 'reopen', 'compare'] as const);
+    return [step, { is: 'cell', code, name: code }, { is, name: is }];
   });
 }
 

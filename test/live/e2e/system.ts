@@ -40,10 +40,14 @@ export class System {
     this.data = data;
   }
 
-  static async up(args: readonly string[] = [], data?: string): Promise<System> {
+  static async up(
+    args: readonly string[] = [],
+    data?: string,
+    prefix: readonly string[] = [],
+  ): Promise<System> {
     const system = new System(data ?? mkdtempSync(join(tmpdir(), 'nbos-test-')));
     system.#upWords = ['up', '--port', '0', '--enable-faults', ...args];
-    await system.start(system.#upWords);
+    await system.start(system.#upWords, prefix);
     return system;
   }
 

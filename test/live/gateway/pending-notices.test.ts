@@ -7,7 +7,7 @@ function noticesOnReopening(unsaved: string): string {
   notices.heldBy({ member: 1 }, unsaved);
   notices.add({ kind: 'reopened', isByName: false });
   notices.cellStarts({ member: 2 }, false);
-  return notices.take().map(noticeText).join('');
+  return [...notices.take(), ...notices.takeLosses()].map(noticeText).join('');
 }
 
 test('a reopened notebook is promised all its variables only if all were saved', () => {

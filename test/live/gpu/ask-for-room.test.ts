@@ -57,7 +57,8 @@ int cudaMalloc(long bytes, int version) {
   return allocate(0, bytes);
 }`;
 const USER = `int cudaMalloc(long, int), cuMemCreate(void *, long, int *, long);
-int cuMemGetInfo_v2(long *, long *), cuStreamBeginCapture_v2(long, int), cuStreamEndCapture(long, long);
+int cuMemGetInfo_v2(long *, long *), cuStreamBeginCapture_v2(long, int);
+int cuStreamEndCapture(long, long);
 int cuMemAllocAsync(long, long, long), cuMemAllocFromPoolAsync_ptsz(long, long, long, long);
 int once(int mb) { return cudaMalloc((long)mb << 20, 13000); }
 int twice(int mb) { return once(mb) ? once(mb) : 0; }

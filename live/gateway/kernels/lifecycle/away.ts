@@ -97,7 +97,7 @@ export function awaitHost(context: Context): void {
 function checkStore(context: Context, replica: Member): void {
   const { kernel, view, now } = context;
   const host = now < kernel.life.askStoreAt ? undefined : view.hostWithStore();
-  // Nobody knows how far an unreported log has come, so the store counts only once that log is gone.
+  // Nobody knows how far an unreported log has come, so the store counts only once it is gone.
   if (host === undefined || (kernel.life.isUnreported && !replica.hasNoLog)) return;
   kernel.life.askStoreAt = now + ASK_STORE_AGAIN_MS;
   ask(context, host, { t: 'stored-kernel', kernel: kernel.id }, { kind: 'store-checked', replica });

@@ -17,6 +17,7 @@ from ..room import require_memory
 from .calls import Call
 from .pickler import SharedLate
 from ..wire import make_array_owner, make_array_view, make_memmap, set_array_state
+from .addresses import HOLDS_ID, is_array_of_addresses
 
 # NPY_ARRAY_WRITEABLE
 WRITEABLE = 0x0400
@@ -50,6 +51,8 @@ def reduce_array(pickler, array):
         return reduce_array_view(numpy, array, source, cls)
     if is_writeable(array) and is_borrowed(array):
         pickler.findings.remarks.append(BORROWED)
+    if is_array_of_addresses(array if cls is numpy.ndarray else numpy.asarray(array)):
+        pickler.findings.remarks.append(HOLDS_ID)
     return reduce_array_owner(numpy, pickler, array, cls)
 
 

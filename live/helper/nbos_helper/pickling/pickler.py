@@ -342,7 +342,7 @@ def pickle_with(kind, run, items, careful):
         if has_address(written):
             pickler.findings.remarks.append(HOLDS_ID)
         if SET_IN_PICKLE in written or FROZENSET_IN_PICKLE in written:
-            orders = orders_of_sets(Memo(pickler), pickler.findings.remarks)
+            orders = orders_of_sets(Memo(pickler), pickler.findings.remarks, run.user_ns)
             if orders:
                 # A second pickle, which knows the objects of the first.
                 pickler.dump(orders)

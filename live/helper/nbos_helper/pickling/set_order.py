@@ -31,16 +31,21 @@ PERTURB_SHIFT = 5
 REMOVED_HASH = 2**64 - 1
 
 
-def orders_of_sets(memo, remarks):
+def is_hashed_by_address(obj: object) -> bool:
+    """Such objects have another order in a set in each process. A tensor's hash is its id."""
+    return obj is not None and (type(obj).__hash__ is object.__hash__ or hash(obj) == id(obj))
+
+
+def orders_of_sets(memo, remarks, user_ns):
     """(set, order of filling, size of its table) for the sets of a pickler's memo that need it."""
     found = []
     for index, obj in memo.of_types((set, frozenset)):
         if 1 < len(obj) <= MOST_ELEMENTS:
             BUDGET.check()
             elements = list(obj)
-            if type(elements[0]).__hash__ is object.__hash__ and elements[0] is not None:
-                # Their order follows from their addresses, which are others in each process.
-                if not is_of_library(type(elements[0])):
+            if is_hashed_by_address(elements[0]):
+                # Libraries keep such sets inside their objects, and do not depend on the order.
+                if not is_of_library(type(elements[0])) or id(obj) in map(id, list(user_ns.values())):
                     remarks.append(ORDER_BY_ADDRESS)
                 continue
             if is_in_order(refilled(elements), elements):

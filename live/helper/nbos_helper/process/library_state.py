@@ -5,11 +5,15 @@ The library matrix shows that such state changes no result in a tested library.
 
 from __future__ import annotations
 
+import dis
+import enum
+import gc
 import sys
 import types
 from importlib.machinery import EXTENSION_SUFFIXES
+from typing import Any
 
-from ..library_tables import LIBRARIES, Table
+from ..library_tables import LIBRARIES, SIZED, Table, namespace_of
 from ..naming import full_name, module_names
 from ..wire import Absent
 from .libraries import Changes
@@ -21,6 +25,7 @@ ADVANCING = frozenset((
     'itertools.count', 'itertools.cycle', 'random.Random', 'numpy.random.mtrand.RandomState',
     'numpy.random._generator.Generator',
 ))
+CACHED_FUNCTION = 'functools._lru_cache_wrapper'
 
 
 class LibraryState:
@@ -67,9 +72,36 @@ def unsaved_entry(table: Table) -> object:
             continue
         is_rebound = table.by_imports.get(key, table.at_import.get(key, Absent)) is not value
         is_resized = key in table.sizes and not is_rebound and table.sizes[key] != len(value)
-        if is_rebound or is_resized or full_name(type(value)) in ADVANCING:
+        if is_rebound or is_resized or can_hide_state(value, table.address[0]):
             return key
     return next((key for key in table.at_import if key not in entries), None)
+
+
+def can_hide_state(value: Any, module: str) -> bool:
+    """Whether the value may have changed inside, where no table shows it."""
+    cls = type(value)
+    if full_name(cls) == CACHED_FUNCTION:
+        return value.cache_info().currsize > 0
+    if cls is types.FunctionType:
+        return is_of_package(value, module) and has_changing_closure(value)
+    is_instance = is_of_package(cls, module) and not issubclass(cls, (type, enum.Enum))
+    attributes = namespace_of(value) if is_instance else {}
+    return full_name(cls) in ADVANCING or bool(attributes) and id(attributes) not in LIBRARIES.tables
+
+
+def is_of_package(definition: Any, module: str) -> bool:
+    return str(definition.__module__).partition('.')[0] == module.partition('.')[0]
+
+
+def has_changing_closure(function: types.FunctionType) -> bool:
+    if not function.__closure__:
+        return False
+    code = function.__code__
+    if any(each.opname == 'STORE_DEREF' and each.argval in code.co_freevars
+           for each in dis.get_instructions(code)):
+        return True
+    return any(id(type(each)) in SIZED or full_name(type(each)) in ADVANCING
+               for each in gc.get_referents(*function.__closure__))
 
 
 def library_state_reasons() -> list[str]:
