@@ -121,12 +121,9 @@ scenario('a save leaves users their disk, and zeros take none', 200, async ({ sy
   assert.is(shown.match(/too little disk space is free to save `features`/g)?.length, 1);
   assert.match(await run('nbos.save(); nbos.save()'), /^NotebookOS: .* left out `features`.*$/);
   await crash();
-  const after = await run('print(int(replay.sum()) >> 20, replay.argmax() >> 20, small[-1])');
-  assert.match(after, /56 9 99999.0$/m, after);
-  assert.match(
-    after,
-    /Lost with the old process: features: too little disk.* The cause: .*SIGKILL/,
-  );
+  const cell = 'print(int(replay.sum()) >> 20, replay.argmax() >> 20, small[-1])';
+  assert.match(await run(cell), /^StateChanged: .*features: too little disk.*cause: .*SIGKILL/s);
+  assert.match(await run(cell), /56 9 99999.0$/m);
   assert.ok(freeMbOf(disk) > 170, `${freeMbOf(disk)} MB are free`);
   await run('%undo earlier');
   assert.match(await run('print(len(features))'), /100000$/);
@@ -204,6 +201,7 @@ scenario('a last save before a shutdown or a stop takes the disk', 120, async ({
   await system.json(`/api/kernels/${first.id}`, { method: 'DELETE' });
   await system.until('its process has ended', async () => !isAlive(first.pid));
   const second = await open(system, { JPY_SESSION_NAME: 'a.ipynb' });
+  await second.run('%undo shutdown-1');
   assert.match(await second.run('y = np.ones(1 << 19); print(x[-1])'), '9999999.0');
   await second.until(/^not-saved: .*`y`$/);
   await second.run('nbos.save()');
