@@ -125,7 +125,16 @@ test('slices of one GPU need one server, whatever cores they are assumed to take
 test('servers that other work fills are not given away', async () => {
   const batch = ['a', 'b'].map((pod) => series({ Hostname: pod, gpu: '0', pod }, () => 90));
   const file = metrics('other.json', podOf, ...batch);
-  const text = await works(['plan', ...log, '--gpu-metrics', file, '--policies', 'reservation']);
+  const text = await works([
+    'plan',
+    ...log,
+    '--gpu-metrics',
+    file,
+    '--bad-rows',
+    'drop',
+    '--policies',
+    'reservation',
+  ]);
   assert.match(
     text,
     /^Work outside.* 2 of your 6 servers.* needs at least the 4 servers that you have/,
@@ -148,7 +157,7 @@ test("Slurm's jobs get their cells from the metrics, and work without a match is
   const header = 'JobID|User|Submit|Start|End|Elapsed|AllocTRES';
   const jobs = put(join(folder, 'jobs.txt'), [header, ...rows, ''].join('\n'));
   const byJob = metrics('slurm.json', (user) => ({ hpc_job: `1${user}` }));
-  const { trace, notes } = await loadTrace(jobs, { gpuMetrics: byJob });
+  const { trace, notes } = await loadTrace(jobs, { gpuMetrics: byJob, badRows: 'drop' });
   assert.equal([...trace.cells.durationMs], Array(3).fill(3_600_000));
   const lost = notes.slice(0, 2).map(({ code, gpuHours }) => `${code} ${gpuHours}`);
   assert.equal(lost, ['jobs-unmeasured 5', 'work-of-others 1']);
@@ -163,7 +172,7 @@ test('pods are matched by namespace and name', async () => {
     status: { phase: 'Running', startTime: `${START}Z` },
   }));
   const pods = put(join(folder, 'pods.json'), JSON.stringify({ items }));
-  const { trace } = await loadTrace(pods, { gpuMetrics });
+  const { trace } = await loadTrace(pods, { gpuMetrics, badRows: 'drop' });
   assert.equal([trace.sessions.ids, [...trace.cells.submitMs]], [['hub/jupyter-u1'], [7_200_000]]);
 });
 

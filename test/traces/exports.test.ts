@@ -46,7 +46,7 @@ test('JSON lines and arrays are tables whose columns are their members', async (
   await refuses(
     () =>
       loadTrace(file(`${objects.join('\n')}\n{"job":`), {
-        columns: 'submit=submitted,duration=runtime',
+        columns: 'submit=submitted,duration=runtime,gpus=1',
       }),
     'file-corrupt',
     /:3: expected a JSON object/,

@@ -76,7 +76,7 @@ test('philly: the CSV, and the job log with attempts and users', async () => {
     ['6214e9', '11cb48', '6214e9'],
   );
 
-  const log = await load('philly-jobs.json');
+  const log = await loadTrace(dataFile('philly-jobs.json'), { badRows: 'drop' });
   assert.is(log.format, 'philly');
   // Ten minutes in the old queue are taken out.
   assert.equal(rowsOf(log.trace), [

@@ -159,7 +159,7 @@ test('fractions above one device round up and are counted', async () => {
     join(folder, 'fractions.csv'),
     'job_id,num_gpu,submit_time,duration\n1,1.2,0,1\n2,0.4375,5,1\n3,2,9,1\n',
   );
-  const { trace, notes } = await loadTrace(path, SECONDS);
+  const { trace, notes } = await loadTrace(path, { ...SECONDS, badRows: 'drop' });
   assert.equal(
     rowsOf(trace)[0]!.cells.map(([, , gpus]) => gpus),
     [2, 0.438, 2],
@@ -226,8 +226,8 @@ test('formats are told by content, packed or not, whatever the name', async () =
   for (const [name, format] of Object.entries(cases)) {
     const path = put(join(folder, `told-${format}.dat`), gzipSync(readFileSync(dataFile(name))));
     assert.is(await detectFormat(path), format, name);
-    const packed = await loadTrace(path, { name: 'n', source: 's' });
-    const plain = await load(name, { name: 'n', source: 's' });
+    const packed = await loadTrace(path, { name: 'n', source: 's', badRows: 'drop' });
+    const plain = await load(name, { name: 'n', source: 's', badRows: 'drop' });
     assert.equal(packed.trace, plain.trace);
   }
 });

@@ -251,7 +251,10 @@ for (const format of Object.keys(JOB_FORMATS) as JobFormatName[])
   test(`${format} is told by its first lines and read`, async () => {
     const text = readFileSync(dataFile(join('jobs', `${format}.csv`)));
     assert.is(await detectFormat(file(text)), format);
-    assert.equal(await jobsOf(text), PUBLISHED[format]);
+    assert.equal(
+      await jobsOf(text, format === 'swf' ? { badRows: 'drop' } : {}),
+      PUBLISHED[format],
+    );
   });
 
 test('the check of an unknown table proposes the flag that reads it', async () => {

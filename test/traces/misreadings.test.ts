@@ -57,7 +57,8 @@ test("a GPU stays one GPU when its exporter's pod gets another name", async () =
 test('MIG slices in DCGM are parts of a GPU, and need their own metric', async () => {
   const slice = { GPU_I_ID: '7', GPU_I_PROFILE: '1g.10gb' };
   const blind = [response('a', slice, () => 0), response('b', { UUID: 'B' }, () => 90)];
-  assert.is((await hub(blind)).noted('mig-unmeasured').length, 1);
+  await refuses(() => hub(blind), 'trace-bad-value', /MIG slices that look idle/);
+  assert.is((await hub(blind, { badRows: 'drop' })).noted('mig-unmeasured').length, 1);
   const active = response('a', { ...slice, __name__: 'DCGM_FI_PROF_GR_ENGINE_ACTIVE' }, () => 0.9);
   const { gpuHours, noted } = await hub([...blind, active]);
   assert.equal([gpuHours, noted('mig-unmeasured')], [1.142, []]);
@@ -104,26 +105,26 @@ test('pods: models of GPUs count, restarts keep the GPU, and other resources are
     },
   });
   const items = [
-    pod('a', { 'nvidia.com/a100': 4, 'nvidia.com/gpumem': 3000 }),
-    pod('b', { 'nvidia.com/gpu': 1, 'nvidia.com/gpumem': 3000 }, 5),
-    pod('c', { 'nvidia.com/mig-1g.6gb': 1, 'aliyun.com/gpu-mem': 3, cpu: 1 }),
+    pod('a', { 'nvidia.com/a100': 4, 'rdma/ib': 1 }),
+    pod('b', { 'nvidia.com/gpu': 1, 'rdma/ib': 1 }, 5),
+    pod('c', { 'nvidia.com/mig-1g.6gb': 1, 'lab.org/disk': 3, cpu: 1 }),
   ];
   const { gpuHours, named } = await read([JSON.stringify({ items })]);
   assert.is(gpuHours, 14.25);
-  assert.equal(named('resource-ignored'), ['nvidia.com/gpumem 2', 'aliyun.com/gpu-mem 1']);
+  assert.equal(named('resource-ignored'), ['rdma/ib 2', 'lab.org/disk 1']);
 });
 
 test('sacct: MIG slices, unknown GRES and an empty Elapsed', async () => {
   const lists = [
     'gres/gpu=2,gres/gpu:a100_1g.10gb=2',
-    'cpu=1,gres/shard=2',
-    'gres/gpu=1,gres/gpumem=4G',
+    'cpu=1',
+    'gres/gpu=1,gres/gpumem=4G,gres/scratch=2',
   ];
   const { gpuHours, named } = await read([
     'JobID|Submit|Start|End|Elapsed|AllocTRES|ReqTRES',
     ...lists.map((list, id) => `${id}|${hour(0)}|${hour(1)}|${hour(2)}||${list}|${list}`),
   ]);
-  assert.equal([gpuHours, named('resource-ignored')], [1.284, ['gres/shard 1']]);
+  assert.equal([gpuHours, named('resource-ignored')], [1.284, ['gres/scratch 1']]);
 });
 
 test('a run time from start and end has the unit of the timestamps', async () => {
@@ -157,7 +158,9 @@ test("Slurm's table is read in s or ms, and a row without times does not date it
 test('an SWF job without a run time weighs as its limit, or else as the mean job', async () => {
   const job = (id: number, run: number, limit: number): string =>
     `${id} ${id * 1e6} 0 ${run} 1 -1 -1 1 ${limit} -1 1 1 1 -1 -1 1 -1 -1`;
-  const { noted } = await read([job(1, -1, 7200), job(2, -1, -1), job(3, 3600, -1)]);
+  const { noted } = await read([job(1, -1, 7200), job(2, -1, -1), job(3, 3600, -1)], {
+    badRows: 'drop',
+  });
   assert.is(noted('jobs-without-times')[0]!.gpuHours, 3);
 });
 

@@ -33,7 +33,7 @@ const CASES: readonly (readonly [string, jobs: number, gpuHours: number, LoadOpt
   ['slurm-db.csv', 3, 6, { gpuTres: '1002' }],
   ['slurm-db.csv', 3, 6, { gpuTres: '1002', columns: SLURM_DB }],
   ['kubectl-pods.json', 2, 4],
-  ['kubectl-columns.txt', 2, 2, { columns: KUBECTL }],
+  ['kubectl-columns.txt', 2, 2, { columns: KUBECTL, badRows: 'drop' }],
 ];
 for (const [name, jobs, gpuHours, options] of CASES)
   test(`${name} has ${jobs} jobs of ${gpuHours} GPU-hours`, async () => {
@@ -45,7 +45,7 @@ test('work that is cut or left out is given as a share, first, and stays with an
   const cut = await read(site('alibaba-2025-open-ends.csv'));
   assert.match(cut.notes[0]!.message, /^96 % of the GPU-hours \(24 of 25\) /);
   // Pod c ran from 09:20 on when the log ended at 11:10.
-  const pods = await read(site('kubectl-columns.txt'), { columns: KUBECTL });
+  const pods = await read(site('kubectl-columns.txt'), { columns: KUBECTL, badRows: 'drop' });
   assert.is(pods.note('jobs-without-times')!.gpuHours, 110 / 60);
   assert.is(pods.note('jobs-without-times')!.share!.toFixed(3), '0.478');
   assert.equal(pods.trace.shapes[0], {
@@ -214,7 +214,7 @@ test("JupyterHub's log with DCGM's samples gives the cells that ran", async () =
       ),
   );
   const path = file(log.join('\n'));
-  const { trace, note } = await read(path, { gpuMetrics });
+  const { trace, note } = await read(path, { gpuMetrics, badRows: 'drop' });
   assert.equal(
     rowsOf(trace).map(({ id, gpus, cells }) => [id, gpus, cells]),
     [

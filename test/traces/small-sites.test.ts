@@ -32,6 +32,7 @@ test('PBS: every run counts once, with the GPUs of all its chunks', async () => 
       ...['3[1]', '3[]'].map((id) => record('E', id, 400, 'ngpus=1')),
       record('S', '4', 500, 'ngpus=1'),
     ]),
+    { badRows: 'drop' },
   );
   assert.is(cellsOf(loaded).join(' '), '100,2 200,5 300,3 400,1');
   assert.match(loaded.notes.find(({ code }) => code === 'jobs-unfinished')!.first, /20240304:9$/);

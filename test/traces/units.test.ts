@@ -63,7 +63,7 @@ test('where two readings make sense, each is printed with a flag that gives it',
 test('--time-unit takes every unit of --columns', async () => {
   const path = table(2, 0, 3.6e6, 3.6e6);
   for (const timeUnit of ['ns', 'us', 'ms', 's', 'min', 'h', 'd'] as const) {
-    const named = `submit=submit:${timeUnit},duration=run:${timeUnit}`;
+    const named = `submit=submit:${timeUnit},duration=run:${timeUnit},gpus=gpus`;
     assert.is(
       (await hours(path, { columns, timeUnit }))[1],
       (await hours(path, { columns: named }))[1],

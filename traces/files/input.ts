@@ -5,6 +5,9 @@ import { reasonOf } from './output.ts';
 import { MAGIC_BYTES, PACKINGS, type Packing, packingOf } from './unpack.ts';
 
 const CHUNK_BYTES = 1 << 20;
+/** A compressed file may unpack to this many times its size, and always to MIN_UNPACKED_LIMIT. */
+const MAX_EXPANSION = 500;
+const MIN_UNPACKED_LIMIT = 128e6;
 
 /** Reports bytes read and total bytes, measured on disk (before decompression). */
 export type OnProgress = (doneBytes: number, totalBytes: number) => void;
@@ -48,12 +51,19 @@ export async function* readBytes(
   const file = createReadStream(path, { highWaterMark: CHUNK_BYTES });
   if (onProgress) file.on('data', () => onProgress(file.bytesRead, total));
   file.pause();
-  let isFirst = true;
+  const maxBytes = Math.max(MIN_UNPACKED_LIMIT, MAX_EXPANSION * total);
+  let unpackedBytes = 0;
   try {
     for await (const bytes of packing?.unpack?.(file, path) ?? file) {
       const chunk = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-      if (isFirst) refuseForeign(path, chunk);
-      isFirst = false;
+      if (unpackedBytes === 0) refuseForeign(path, chunk);
+      unpackedBytes += chunk.length;
+      if (packing !== undefined && unpackedBytes > maxBytes)
+        throw new NbosError(
+          'file-corrupt',
+          `${path}: its ${packing.name} data unpacks to more than ${MAX_EXPANSION} times its size`,
+          'If that is right, unpack the file and name the result.',
+        );
       onBytes?.(chunk);
       yield chunk;
     }

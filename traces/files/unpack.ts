@@ -6,6 +6,11 @@ import { NbosError } from '../../core/errors.ts';
 
 const CHUNK_BYTES = 1 << 20;
 
+/** Four bytes of zstd can stand for 128 KiB, so a slice of this size unpacks to at most 32 MiB. */
+const ZSTD_SLICE_BYTES = 1 << 10;
+/** The most memory that zstd data may ask its reader for, as in the `zstd` program. */
+const MAX_ZSTD_WINDOW_BYTES = 1 << 27;
+
 type Bytes = AsyncIterable<Uint8Array>;
 
 /** A compression or archive format: how to detect it, and how to read or unpack it. */
@@ -59,14 +64,37 @@ async function* unzstd(packed: Readable, path: string): AsyncGenerator<Uint8Arra
     ready.push(chunk);
     ended ||= isLast === true;
   });
-  for await (const chunk of packed) {
-    stream.push(chunk as Uint8Array);
-    yield* ready.splice(0);
+  let isFirst = true;
+  for await (const chunk of packed as AsyncIterable<Buffer>) {
+    if (isFirst && zstdWindowBytes(chunk) > MAX_ZSTD_WINDOW_BYTES)
+      throw new NbosError(
+        'file-corrupt',
+        `${path}: its zstd window is larger than ${MAX_ZSTD_WINDOW_BYTES >> 20} MiB`,
+        `Unpack it first: zstd -d --long=31 ${path}`,
+      );
+    isFirst = false;
+    // The decompressor unpacks all that it is given before it returns.
+    for (let at = 0; at < chunk.length; at += ZSTD_SLICE_BYTES) {
+      stream.push(chunk.subarray(at, at + ZSTD_SLICE_BYTES));
+      yield* ready.splice(0);
+    }
   }
   stream.push(new Uint8Array(0), true);
   yield* ready;
   if (!ended)
     throw new NbosError('file-corrupt', `${path}: damaged zstd data: it ends in the middle`);
+}
+
+/** The window size in a zstd frame header (RFC 8878, 3.1.1.1), which fzstd allocates unchecked. */
+function zstdWindowBytes(frame: Buffer): number {
+  const [, , , , flags = 0, window = 0] = frame;
+  const isSingleSegment = (flags & 0x20) !== 0;
+  if (!isSingleSegment) return 2 ** (10 + (window >> 3)) * (1 + (window & 7) / 8);
+  // A single segment's window is its whole content, whose size follows the dictionary's id.
+  const at = 5 + [0, 1, 2, 4][flags & 3]!;
+  return frame
+    .subarray(at, at + (1 << (flags >> 6)))
+    .reduceRight((sum, byte) => sum * 256 + byte, 0);
 }
 
 /** Yields the decompressed bytes of the only file in a zip archive. */

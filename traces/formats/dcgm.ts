@@ -6,6 +6,7 @@ import { type Json, memberAt } from '../tables/json.ts';
 import { streamJsonLists } from '../tables/json-stream.ts';
 import { badMember, MS_PER_S } from './fields.ts';
 import { migShare, noteGpuName } from './gpu-names.ts';
+import { GpuResources, unknownResource } from './gpu-resources.ts';
 import type { ImportContext } from './importer.ts';
 import { MemorySamples } from './memory-samples.ts';
 import { intervalOf, Samples } from './samples.ts';
@@ -78,6 +79,7 @@ export async function readUtilisation(
 ): Promise<Utilisation> {
   const { notes, options } = context;
   const path = options.gpuMetrics;
+  const resources = new GpuResources(options.gpuTres);
   const samples = new Samples();
   const owners = new NameList('pods', 0xffffffff);
   const gpus = new NameList('GPUs', MAX_NAMES);
@@ -111,10 +113,11 @@ export async function readUtilisation(
     const identity = label('UUID') || `${hostnameOf(label)}/${label('gpu')}`;
     const gpu = gpus.numberOf([identity, label('GPU_I_ID'), label('GPU_I_PROFILE')].join('/'));
     const slice = label('GPU_I_PROFILE') || (label('GPU_I_ID') && 'GPU_I_ID');
-    const size = migShare(slice);
-    if (slice !== '') noteGpuName(notes, size ? 'gpu-mig' : 'gpu-share-unknown', slice, where);
+    const size = slice === '' ? 1 : (resources.gpusPerUnit(slice) ?? migShare(slice));
+    if (size === undefined) throw unknownResource(slice, where);
+    if (slice !== '') noteGpuName(notes, 'gpu-mig', slice, where);
     const isIdentified = Boolean(label('UUID') || (hostnameOf(label) && label('gpu')));
-    const device = devices.get(gpu) ?? { size: size ?? 1, isIdentified, where, isMeasured: !slice };
+    const device = devices.get(gpu) ?? { size, isIdentified, where, isMeasured: !slice };
     devices.set(gpu, device);
     const isRatio = label('__name__') === MIG_METRIC;
     readValues(context, series['values'], where, isRatio ? 1 : 100, (timeMs, value) => {
@@ -135,6 +138,7 @@ export async function readUtilisation(
   const message = `MIG slices that look idle because ${METRIC} does not measure them; append a query for ${MIG_METRIC}`;
   for (const { isMeasured, where } of devices.values())
     if (!isMeasured) notes.add('mig-unmeasured', message, where);
+  notes.changesDemand('mig-unmeasured');
   const orders = samples.byPod(owners.names.length).map((order) => samples.distinct(order));
   const intervalMs = intervalOf({ ...context, path }, samples, orders);
   const time = samples.timeMs.data.subarray(0, samples.timeMs.length);

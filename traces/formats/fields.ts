@@ -24,6 +24,7 @@ export function gpuMillisOf(gpus: number, notes: NoteList, where: () => string):
       'rounded up: GPU counts above 1 are whole devices, below it thousandths',
       where(),
     );
+  if (whole - millis >= 1) notes.changesDemand('gpu-fraction-rounded-up');
   return whole;
 }
 

@@ -23,8 +23,7 @@ export function migShare(name: string): number | undefined {
 const REMARKS = {
   'gpu-mig': 'is a MIG slice, and counts as its part of a GPU',
   'gpu-by-model': 'is taken as a model of GPU, and counts as a whole GPU',
-  'gpu-share-unknown': 'is a share of unknown size, and counts as a whole GPU',
-  'resource-ignored': 'is not understood, and does not count as a GPU',
+  'resource-ignored': 'is not understood, and does not count as a GPU beside the GPUs of its job',
   'label-ignored': 'is a label that is not understood, and is ignored',
 } as const;
 

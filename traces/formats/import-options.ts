@@ -75,7 +75,8 @@ export const IMPORT_OPTIONS = {
     type: 'choice',
     default: 'error',
     choices: ['error', 'drop'],
-    meaning: 'what to do with rows that cannot be read; those dropped are counted',
+    meaning:
+      'drop goes on without rows that cannot be read and work that cannot be imported, and counts both',
   },
   timeUnit: {
     flag: 'time-unit',
@@ -96,8 +97,9 @@ export const IMPORT_OPTIONS = {
     flag: 'gpu-tres',
     type: 'text',
     default: '',
-    of: "Slurm's database",
-    meaning: 'the number that stands for gres/gpu in lists of resources, such as 1001',
+    of: 'Slurm, PBS, kubernetes, --gpu-metrics',
+    meaning:
+      "resources that are GPUs or parts of one, such as gres/shard=1/8, or 1001 in Slurm's database",
   },
   gpuMetrics: {
     flag: 'gpu-metrics',

@@ -237,6 +237,7 @@ function addMeasured(
         owners.slice(1, 4).join(', '),
       `Expected the same days in both files, and ${EXPECTED_LABEL}.`,
     );
+  notes.changesDemand('metrics-gap');
   return noteUnclaimed(context, use, isUsed, 'servers');
 }
 

@@ -2,6 +2,7 @@ import type { Header } from '../tables/header.ts';
 import { type Json, memberAt } from '../tables/json.ts';
 import { MAX_GPUS } from './fields.ts';
 import { type GpuRemark, migShare, noteGpuName } from './gpu-names.ts';
+import { GpuResources, inThousandths, mayBeGpu, unknownResource } from './gpu-resources.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { type Head, headOf } from './jobs/headers.ts';
 import { importJobs } from './jobs/importer.ts';
@@ -13,6 +14,7 @@ const WHOLE_GPU = /^((nvidia|amd)\.com\/gpu|gpu\.intel\.com\/(i915|xe))$/;
 /** A resource that is named after its GPU, such as nvidia.com/a100 or nvidia.com/rtx-3090. */
 const GPU_MODEL =
   /^(nvidia|amd)\.com\/(.*[-_])?(([abhklptv]|g[abhpv]|mi)\d+[a-z]?([-_]|$)|rtx|gtx|tesla|titan|quadro)/i;
+const CLAIMS = 'spec.resourceClaims';
 const STANDARD_RESOURCE = /^(cpu|memory|ephemeral-storage|hugepages-.*)$/;
 
 function at(value: unknown, path: string): unknown {
@@ -50,29 +52,35 @@ function sumOf(
   return sum;
 }
 
-/** How many GPUs one unit of a Kubernetes resource counts as, and which warning to give, if any. */
-function meaningOf(resource: string): { gpus: number; remark?: GpuRemark } {
+/**
+ * How many GPUs one unit of a Kubernetes resource counts as, and which warning to give, if any.
+ * Undefined for a resource of unknown size, such as nvidia.com/gpu.shared.
+ */
+function meaningOf(
+  resource: string,
+  stated: GpuResources,
+): { gpus: number; remark?: GpuRemark } | undefined {
+  const gpus = stated.gpusPerUnit(resource);
+  if (gpus !== undefined) return { gpus };
   if (STANDARD_RESOURCE.test(resource)) return { gpus: 0 };
   if (WHOLE_GPU.test(resource)) return { gpus: 1 };
+  if (resource.endsWith('.shared')) return undefined;
   const slice = migShare(resource);
   if (slice !== undefined) return { gpus: slice, remark: 'gpu-mig' };
-  const gpu = resource.replace(/\.shared$/, '');
-  if (!WHOLE_GPU.test(gpu) && !GPU_MODEL.test(gpu)) return { gpus: 0, remark: 'resource-ignored' };
-  return { gpus: 1, remark: gpu === resource ? 'gpu-by-model' : 'gpu-share-unknown' };
+  return GPU_MODEL.test(resource) ? { gpus: 1, remark: 'gpu-by-model' } : undefined;
 }
 
 /**
  * A pod's GPU count: the sum over its containers and sidecars, or the request of its largest init
- * container if that is higher.
+ * container if that is higher, and its resource claims.
  */
-function gpusOf(pod: Json): number {
+function gpusOf(pod: Json, stated: GpuResources): number {
   const inits = listAt(pod, 'spec.initContainers');
   const sidecars = inits.filter((init) => at(init, 'restartPolicy') === 'Always');
   const phases = [[...listAt(pod, 'spec.containers'), ...sidecars], ...inits.map((init) => [init])];
-  return phases.reduce(
-    (max, phase) => Math.max(max, sumOf(phase, (name) => meaningOf(name).gpus) ?? 0),
-    0,
-  );
+  const weightOf = (name: string): number => meaningOf(name, stated)?.gpus ?? 0;
+  const requested = phases.reduce((max, phase) => Math.max(max, sumOf(phase, weightOf) ?? 0), 0);
+  return inThousandths(requested + listAt(pod, CLAIMS).length * weightOf(CLAIMS));
 }
 
 /** The names of all resources that a pod asks for, separated by spaces. */
@@ -81,7 +89,7 @@ function resourcesOf(pod: Json): string {
   const names = containers
     .flatMap(requestsOf)
     .flatMap(([name, amount]) => (amount === 0 ? [] : name));
-  if (listAt(pod, 'spec.resourceClaims').length > 0) names.push('spec.resourceClaims');
+  if (listAt(pod, CLAIMS).length > 0) names.push(CLAIMS);
   return [...new Set(names)].join(' ');
 }
 
@@ -113,7 +121,7 @@ function endOf(pod: Json): unknown {
 }
 
 /** For each column of the job table, the function that extracts its value from a pod's JSON. */
-const COLUMNS: Readonly<Record<string, (pod: Json) => unknown>> = {
+const COLUMNS: Readonly<Record<string, (pod: Json, stated: GpuResources) => unknown>> = {
   pod: (pod) => `${at(pod, 'metadata.namespace')}/${at(pod, 'metadata.name')}`,
   user: (pod) =>
     memberAt(pod, ['metadata', 'annotations', 'hub.jupyter.org/username']) ??
@@ -145,14 +153,18 @@ const PODS: JobFormat = {
   mayLack: true,
   hasOpenEnds: true,
   mayRepeat: true,
-  gpusOf(_header, positionOf, { notes }) {
+  gpusOf(_header, positionOf, { notes, resources: stated }) {
     const [gpus, resources] = [positionOf('gpus'), positionOf('resources')];
     return (row) => {
+      const count = row.number(gpus, 0, MAX_GPUS);
       for (const name of row.text(resources).split(' ').filter(Boolean)) {
-        const { remark } = meaningOf(name);
+        const meaning = meaningOf(name, stated);
+        if (meaning === undefined && mayBeGpu(name, count))
+          throw unknownResource(name, row.where(resources));
+        const remark = meaning === undefined ? 'resource-ignored' : meaning.remark;
         if (remark !== undefined) noteGpuName(notes, remark, name, row.where(resources));
       }
-      return row.number(gpus, 0, MAX_GPUS);
+      return count;
     };
   },
 };
@@ -167,10 +179,15 @@ function isPodList({ headers: [header] }: Head): boolean {
 async function read(context: ImportContext): Promise<Imported> {
   const [found] = (await headOf(context.path, { list: context.options.jsonList })).headers;
   const members = Object.values(COLUMNS);
+  const stated = new GpuResources(context.options.gpuTres);
   const header: Header | undefined =
     found?.json === undefined
       ? found
-      : { ...found, names: Object.keys(COLUMNS), member: (pod, column) => members[column]!(pod) };
+      : {
+          ...found,
+          names: Object.keys(COLUMNS),
+          member: (pod, column) => members[column]!(pod, stated),
+        };
   return importJobs(context, PODS, header);
 }
 

@@ -3,11 +3,12 @@ import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { kindOf, type OnProgress } from '../files/input.ts';
 import { warnOfUnknownKeys } from '../files/script-input.ts';
+import { shortNumber } from '../files/text-table.ts';
 import { NoteList } from '../native/notes.ts';
 import { fitToHosts } from '../native/oversize.ts';
 import { splitSessions } from '../native/sample.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';
-import { type CountedFault, FaultList } from '../tables/faults.ts';
+import { type CountedFault, FaultList, RowFault } from '../tables/faults.ts';
 import { detectFormat } from './detect.ts';
 import {
   type ImportOptionName,
@@ -108,6 +109,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   if (rows > 0) notes.add('work-unread', 'rows that cannot be read', bad[0]!.first, rows);
   notes.concerns('work-unread', 'dropped', 'unknown');
   notes.weigh(trace);
+  if (resolved.badRows !== 'drop') refuseDemandChanges(notes, faults);
   trace = cut(trace, resolved);
   const hosts = hostTypes ?? imported.hostTypes;
   if (hosts !== undefined && hosts.length > 0)
@@ -123,12 +125,22 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   };
 }
 
+/** A trace that asks for other GPU time than its source would mislead every study of it. */
+function refuseDemandChanges(notes: NoteList, faults: FaultList): void {
+  for (const { code, message, count, first } of notes.demandChanges()) {
+    const what = `${message} (${shortNumber(count)} in all)`;
+    const hint =
+      'This changes the demand for GPUs. Correct the export, or accept that with --bad-rows drop.';
+    faults.take(new RowFault('trace-bad-value', first, what, code, hint));
+  }
+}
+
 /** If every row was rejected, reports the first row's error instead of just "empty". */
 function emptied(error: unknown, { path, faults }: ImportContext): unknown {
   const [fault] = faults.list();
   if (!(error instanceof NbosError && error.code === 'trace-empty') || !fault) return error;
-  const { message, first } = fault;
-  return new NbosError('trace-empty', `${path}: no row can be read; ${first}: ${message}`);
+  const { message, first, hint } = fault;
+  return new NbosError('trace-empty', `${path}: no row can be read; ${first}: ${message}`, hint);
 }
 
 function droppedNote({ message, count, first }: CountedFault): ImportNote {

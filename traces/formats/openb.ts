@@ -3,6 +3,7 @@ import { readTable } from '../tables/table.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { jobImporter } from './jobs/importer.ts';
 import { JOB_FORMATS } from './jobs/known.ts';
+import { hasTotalLabel } from './jobs/totals.ts';
 
 const NODE_COLUMNS = ['sn', 'cpu_milli', 'memory_mib', 'gpu', 'model'] as const;
 const MB_PER_MIB = 1.048576;
@@ -32,6 +33,7 @@ async function read(context: ImportContext): Promise<Imported> {
 export async function readOpenbNodes(path: string): Promise<HostType[]> {
   const kinds = new Map<string, { count: number; type: Omit<HostType, 'name' | 'maxHosts'> }>();
   await readTable(path, { required: NODE_COLUMNS }, (row) => {
+    if (hasTotalLabel(row)) return;
     const cpuMillis = row.integer(1);
     const memoryMb = Math.round(row.number(2, 0, MAX_MIB) * MB_PER_MIB);
     const gpus = row.integer(3, 0, MAX_GPUS);

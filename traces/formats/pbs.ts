@@ -1,5 +1,6 @@
 import { RowFault } from '../tables/faults.ts';
 import type { Json } from '../tables/json.ts';
+import { GpuResources, inThousandths, unknownResource } from './gpu-resources.ts';
 import type { ImportContext, Imported, Importer } from './importer.ts';
 import { importJobs } from './jobs/importer.ts';
 import type { JobFormat } from './jobs/known.ts';
@@ -7,6 +8,8 @@ import type { JobFormat } from './jobs/known.ts';
 /** A line of the log: its time, the type of record, the job's id, and attributes. */
 const RECORD = /^\d\d\/\d\d\/\d{4} \d\d:\d\d:\d\d(?:\.\d+)?;(\w);([^;]*);(.*)/;
 const ATTRIBUTE = /(?:^| )([\w.]+)=("[^"]*"|'[^']*'|\S*)/g;
+/** A site's own resource whose name suggests GPUs, such as ngpus_a100 or nmig. */
+const SITE_GPU = /^Resource_List\.(?!n?gpus$|.*(?:mem|type|model|cap))(.*(?:gpu|mig|shard).*)/i;
 const IMPLIED =
   'jobs without exec_gpus are taken to have Resource_List.gpus for each of their Resource_List.procs';
 
@@ -50,6 +53,22 @@ function impliedGpus(job: Json): number | string {
   return Number.isNaN(gpus) ? `procs=${procs},gpus=${each}` : gpus;
 }
 
+/**
+ * The GPUs of a job that has none under the standard names, from the site's own resources.
+ * @throws RowFault for a resource that --gpu-tres does not name
+ */
+function siteGpus(job: Json, resources: GpuResources, where: string): number {
+  let gpus = 0;
+  for (const [attribute, count] of Object.entries(job)) {
+    if (!attribute.startsWith('Resource_List.') || !(Number(count) > 0)) continue;
+    const name = attribute.slice('Resource_List.'.length);
+    const gpusPerUnit = resources.gpusPerUnit(name);
+    if (gpusPerUnit === undefined && SITE_GPU.test(attribute)) throw unknownResource(name, where);
+    gpus += Number(count) * (gpusPerUnit ?? 0);
+  }
+  return inThousandths(gpus);
+}
+
 const COLUMNS: Readonly<Record<string, (job: Json) => unknown>> = {
   id: (job) => job['id'],
   user: (job) => job['user'],
@@ -57,7 +76,7 @@ const COLUMNS: Readonly<Record<string, (job: Json) => unknown>> = {
   start: (job) => job['start'],
   end: (job) => job['end'],
   ncpus: (job) => job['Resource_List.ncpus'],
-  ngpus: (job) => statedGpus(job) || impliedGpus(job),
+  ngpus: (job) => job['gpus'],
 };
 
 const JOBS: JobFormat = {
@@ -78,7 +97,8 @@ const JOBS: JobFormat = {
 /** Each record of an end (E) or of a run that was requeued (R) is a job. */
 async function read(context: ImportContext): Promise<Imported> {
   const { path, notes, faults } = context;
-  const running = new Map<string, string>();
+  const resources = new GpuResources(context.options.gpuTres);
+  const running = new Map<string, { readonly where: string; readonly hasGpus: boolean }>();
   const parseLine = (line: string, number: number): Json | undefined => {
     const where = `${path}:${number}`;
     const [, type, id = '', text = ''] = RECORD.exec(line) ?? [];
@@ -86,13 +106,24 @@ async function read(context: ImportContext): Promise<Imported> {
       faults.take(new RowFault('trace-bad-value', where, 'expected a PBS record: TIME;TYPE;ID;…'));
     // The record of a whole array repeats the work of its subjobs.
     if (id.includes('[]')) return undefined;
-    if (type === 'S') running.set(id, where);
-    if (type !== 'E' && type !== 'R') return undefined;
+    if (type !== 'S' && type !== 'E' && type !== 'R') return undefined;
     running.delete(id);
     const pairs = Array.from(text.matchAll(ATTRIBUTE), ([, name, value]) => [name, value]);
-    const job = { ...Object.fromEntries(pairs), id };
-    if (!statedGpus(job) && impliedGpus(job) !== 0) notes.add('gpus-implied', IMPLIED, where);
-    return job;
+    const job: Json = { ...Object.fromEntries(pairs), id };
+    const stated = statedGpus(job);
+    const implied = stated ? 0 : impliedGpus(job);
+    const standard = implied || stated;
+    let gpus: unknown;
+    faults.attempt(() => {
+      gpus = Number(standard) === 0 ? siteGpus(job, resources, where) : standard;
+    });
+    if (gpus === undefined) return undefined;
+    if (type === 'S') {
+      running.set(id, { where, hasGpus: gpus !== 0 });
+      return undefined;
+    }
+    if (implied !== 0) notes.add('gpus-implied', IMPLIED, where);
+    return { ...job, gpus };
   };
   const members = Object.values(COLUMNS);
   const imported = await importJobs(context, JOBS, {
@@ -104,8 +135,10 @@ async function read(context: ImportContext): Promise<Imported> {
     parseLine,
     member: (job, column) => members[column]!(job),
   });
-  for (const where of running.values())
-    notes.add('jobs-unfinished', 'jobs that start in the log but do not end there', where);
+  for (const { where, hasGpus } of running.values())
+    if (hasGpus)
+      notes.add('jobs-unfinished', 'jobs that start in the log but do not end there', where);
+    else notes.add('cpu-jobs-unfinished', 'left out: jobs without GPUs that have not ended', where);
   notes.concerns('jobs-unfinished', 'dropped', 'unknown');
   return imported;
 }

@@ -77,6 +77,8 @@ export class NoteList {
    * amounts into the warnings' messages, as percentages of all GPU-hours.
    */
   readonly #changes = new Map<string, ChangedWork>();
+  /** the codes of the warnings that mean another demand for GPUs than the source has */
+  readonly #demandChanges = new Set<string>();
 
   /**
    * Counts an occurrence of the note `code`. Only the first call's `message` and location (`first`)
@@ -103,12 +105,14 @@ export class NoteList {
   clear(): void {
     this.#notes.clear();
     this.#changes.clear();
+    this.#demandChanges.clear();
   }
 
   /** Adds the messages and counts of another list. */
   addAll(other: NoteList): void {
     for (const [key, { message, first, count }] of other.#notes)
       this.add(key, message, first, count);
+    for (const code of other.#demandChanges) this.#demandChanges.add(code);
   }
 
   /** Records an assumption about the whole file. */
@@ -137,7 +141,22 @@ export class NoteList {
    */
   concerns(code: string, change: ChangedWork['change'], amount: ChangedWork['amount']): void {
     const note = this.#notes.get(code);
-    if (note !== undefined) this.#changes.set(code, { change, what: note.message, amount });
+    if (note === undefined) return;
+    this.#changes.set(code, { change, what: note.message, amount });
+    if (CHANGES[change].isLost && amount !== 0) this.changesDemand(code);
+  }
+
+  /**
+   * Records that the warning `code` means another demand for GPUs than the source has. Does nothing
+   * if that warning was never added.
+   */
+  changesDemand(code: string): void {
+    if (this.#notes.has(code)) this.#demandChanges.add(code);
+  }
+
+  /** The warnings that `changesDemand` has marked, largest share of the GPU-hours first. */
+  demandChanges(): ImportNote[] {
+    return this.list().filter(({ code }) => this.#demandChanges.has(code));
   }
 
   /**

@@ -25,6 +25,8 @@ export interface CountedFault {
   readonly count: number;
   /** file:line:column of the first error of this kind */
   readonly first: string;
+  /** advice to the user, if there is better advice than to correct or drop the row */
+  readonly hint?: string;
 }
 
 /** Handles unreadable rows: either aborts the import at the first, or skips and counts them. */
@@ -45,7 +47,8 @@ export class FaultList {
     const key = `${error.code}/${isWholeLine ? '' : column}/${error.sort}`;
     const { count = 0, first = error.where } = this.#sorts.get(key) ?? {};
     const message = this.#sorts.get(key)?.message ?? error.what;
-    this.#sorts.set(key, { code: error.code, message, count: count + 1, first });
+    const advice = error.hint === ROW_HINT ? {} : { hint: error.hint };
+    this.#sorts.set(key, { code: error.code, message, count: count + 1, first, ...advice });
   }
 
   /**

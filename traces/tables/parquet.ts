@@ -3,6 +3,9 @@ import { NbosError } from '../../core/errors.ts';
 import { kindOf, type OnProgress } from '../files/input.ts';
 
 const MAGIC = 'PAR1';
+/** A group of rows is unpacked as a whole, and a few bytes can stand for millions of equal values. */
+const MAX_GROUP_VALUES = 1e8;
+const MAX_GROUP_BYTES = 2e9;
 
 /**
  * Whether a file is in the Apache Parquet format.
@@ -36,6 +39,13 @@ export async function readParquet(path: string, sink: ParquetSink): Promise<void
   const total = Number(metadata.num_rows);
   let row = 0;
   for (const group of metadata.row_groups) {
+    const values = Number(group.num_rows) * names.length;
+    if (values > MAX_GROUP_VALUES || group.total_byte_size > MAX_GROUP_BYTES)
+      throw new NbosError(
+        'file-corrupt',
+        `${path}: a group of ${group.num_rows} rows is too large to unpack at once`,
+        'Save it again in smaller groups, as pandas does with to_parquet(row_group_size=100_000).',
+      );
     const rowEnd = row + Number(group.num_rows);
     const options = { file, metadata, compressors, rowStart: row, rowEnd };
     const rows = await parquetReadObjects(options).catch((error) => damaged(path, error));

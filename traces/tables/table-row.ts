@@ -35,6 +35,7 @@ export class TableRow {
   #starts = new Uint32Array(64);
   #ends = new Uint32Array(64);
   #texts: readonly string[] | undefined;
+  #fields = 0;
   /** for each column that the caller requested, its index among the file's columns; -1 if absent */
   #positions: readonly number[] = [];
   #fileColumns: readonly string[] = [];
@@ -118,6 +119,15 @@ export class TableRow {
     return parseInstant(this.text(c).trim(), order);
   }
 
+  /** The row's first field that is not blank, whether or not its column was requested. */
+  firstText(): string {
+    for (let position = 0; position < this.#fields; position++) {
+      const text = this.#raw(position).trim();
+      if (text !== '') return text;
+    }
+    return '';
+  }
+
   /** The location of field `c` for error messages, as file:line:column. */
   where(c: number): string {
     return `${this.path}:${this.line}:${this.names[c]!}`;
@@ -191,6 +201,7 @@ export class TableRow {
 
   /** Checks the number of fields. Trailing empty fields, which spreadsheets leave, are allowed. */
   expectFields(count: number): void {
+    this.#fields = count;
     const expected = this.#fileColumns.length;
     if (count === expected) return;
     let needed = count;

@@ -50,6 +50,19 @@ export function namesZone(text: string): boolean {
   return / *(z|utc|gmt|:\d\d(\.\d+)? *[+-]\d\d(:?\d\d)?)$/i.test(text);
 }
 
+/** The months, from 0, in which summer time ends somewhere, and the local hours that then repeat. */
+const CLOCKS_GO_BACK = { months: [1, 2, 3, 8, 9, 10], hours: [23, 0, 1, 2, 3] };
+
+/** Whether two local times, parsed as UTC, lie in one hour that the end of summer time may repeat. */
+export function mayBeRepeatedHour(aMs: number, bMs: number): boolean {
+  const date = new Date(aMs);
+  return (
+    Math.floor(aMs / HOUR_MS) === Math.floor(bMs / HOUR_MS) &&
+    CLOCKS_GO_BACK.months.includes(date.getUTCMonth()) &&
+    CLOCKS_GO_BACK.hours.includes(date.getUTCHours())
+  );
+}
+
 function dateIn(text: string, order: DateOrder | undefined) {
   const found = (match: RegExpExecArray, year: string, month: string | number, day: string) => ({
     year: Number(year),

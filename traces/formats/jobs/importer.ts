@@ -2,7 +2,8 @@ import { NbosError } from '../../../core/errors.ts';
 import type { Header } from '../../tables/header.ts';
 import type { TraceFormat } from '../import-options.ts';
 import type { ImportContext, Imported, Importer } from '../importer.ts';
-import { checkColumns, findColumns, parseColumns } from './columns.ts';
+import { type Columns, checkColumns, findColumns, parseColumns } from './columns.ts';
+import { guessColumns } from './guess.ts';
 import { headerFor, headerWith, headOf, missingColumns, widest } from './headers.ts';
 import type { Jobs } from './jobs.ts';
 import { JOB_FORMATS, type JobFormat, type JobFormatName } from './known.ts';
@@ -45,7 +46,11 @@ export const columns: Importer<'columns'> = {
   format: 'columns',
   title: 'any table of jobs, with --columns',
   async read(context) {
-    const given = parseColumns(context.options.columns);
+    const named = parseColumns(context.options.columns);
+    const { gpus, ...others } = named;
+    // In a table without a header, whose columns have numbers for names, gpus=1 names a column.
+    const isOneEach = gpus === '1' && !/^\d+(:|$)/.test(String(named.submit ?? named.start));
+    const given = isOneEach ? others : named;
     const search = { list: context.options.jsonList };
     let header = headerWith(given, await headOf(context.path, search));
     const lacks = (found: Header): boolean =>
@@ -56,6 +61,7 @@ export const columns: Importer<'columns'> = {
       header = headerWith(given, await headOf(context.path, { ...search, isThorough: true }));
     const where = `${context.path}:${header?.line}`;
     if (header !== undefined) checkColumns(given, header.names, where);
+    if (header !== undefined && gpus === undefined) refuseUnusedGpuColumn(header, given, where);
     const format = {
       title: 'the columns given',
       columns: given,
@@ -65,6 +71,20 @@ export const columns: Importer<'columns'> = {
     return importJobs(context, format, header);
   },
 };
+
+/** Without gpus= each job gets one GPU, which is wrong if the table has a column for them. */
+function refuseUnusedGpuColumn(header: Header, given: Columns, where: string): void {
+  const used = Object.values(findColumns(given, header.names)).flat();
+  const names = header.names.filter((name) => !used.some(({ column }) => column === name));
+  const column = guessColumns({ ...header, names }).gpus;
+  if (column === undefined) return;
+  const source = /tres$/i.test(column) ? `${column}:tres` : column;
+  throw new NbosError(
+    'usage',
+    `--columns: gpus is not given, but ${where} has the column "${column}"`,
+    `Add gpus=${source} to --columns, or gpus=1 for one GPU each.`,
+  );
+}
 
 /** Whether `id` is a Slurm step of the job `before`, as 17.batch and 17.0 are steps of job 17. */
 function isStep(id: string, before: string): boolean {

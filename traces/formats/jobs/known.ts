@@ -17,6 +17,8 @@ export interface JobFormat {
    * then counted in an import warning instead of causing an error.
    */
   readonly mayLack?: boolean;
+  /** true if the format leaves the GPU count of a job without GPUs blank */
+  readonly blankMeansNoGpu?: boolean;
   /**
    * True if a missing end means that a job outlived the log, and a missing submit time that it
    * began before the log. Such jobs are kept, and cut to the period that the log covers.
@@ -53,6 +55,18 @@ export interface JobFormat {
   readonly assumed?: string;
 }
 
+/** SWF has -1 for an unknown number. A job that ran needs its processors, or else its request. */
+const swfProcessors: typeof sacctGpus = (_header, positionOf) => {
+  const allocated = positionOf('processors');
+  const requested = positionOf('requested_processors');
+  const run = positionOf('run');
+  return (row) => {
+    const count = row.number(row.number(allocated) >= 0 ? allocated : requested);
+    if (count < 0 && row.numberOrNaN(run) > 0) row.fail(allocated, 'a number of processors');
+    return Math.max(0, count);
+  };
+};
+
 const PAI_STATUS = '(Terminated|Failed|Running|Waiting|Interrupted)';
 
 /** The known job table formats, in detection order. Adding a format takes one entry here. */
@@ -75,11 +89,14 @@ export const JOB_FORMATS = {
       id: 'job_id',
       user: 'user',
       submit: 'submit_time',
-      duration: 'duration:s',
+      // Kalos' column `duration` includes the time in the queue.
+      start: 'start_time',
+      end: 'end_time',
       gpus: 'gpu_num',
       cpus: 'cpu_num',
     },
     telling: ['node_num', 'type', 'gpu_time'],
+    mayLack: true,
   },
   'pai-tasks': {
     title: 'Alibaba PAI 2020, pai_task_table.csv',
@@ -93,6 +110,7 @@ export const JOB_FORMATS = {
       gpu_type: 'gpu_type',
     },
     mayLack: true,
+    blankMeansNoGpu: true,
     bare: {
       row: new RegExp(`^\\w+,\\w+,[\\d.]*,${PAI_STATUS},[\\d.]*,[\\d.]*,`),
       names:
@@ -248,6 +266,7 @@ export const JOB_FORMATS = {
       duration: 'run:s',
       gpus: 'processors',
     },
+    gpusOf: swfProcessors,
     timeLimit: 'requested_time',
     mayLack: true,
     bare: {

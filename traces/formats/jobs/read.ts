@@ -1,11 +1,12 @@
 import { vectorForGpus } from '../../../core/state/resources.ts';
 import { SeenOnce } from '../../native/interning.ts';
 import { NoteList } from '../../native/notes.ts';
-import { FaultList } from '../../tables/faults.ts';
+import { FaultList, RowFault } from '../../tables/faults.ts';
 import { columnIn, type Header } from '../../tables/header.ts';
 import { readTable, type TableRow } from '../../tables/table.ts';
-import { type DateOrder, unorderedDate } from '../../tables/times.ts';
+import { type DateOrder, mayBeRepeatedHour, unorderedDate } from '../../tables/times.ts';
 import { gpuMillisOf, MAX_GPUS, MS_PER_S, noteEncoding } from '../fields.ts';
+import { GpuResources } from '../gpu-resources.ts';
 import type { ImportContext } from '../importer.ts';
 import type { Field, FieldColumns } from './columns.ts';
 import { Jobs, type Names } from './jobs.ts';
@@ -14,6 +15,7 @@ import { OpenEnds } from './open-ends.ts';
 import { epochUnit } from './readings.ts';
 import { SlurmUsage } from './slurm-usage.ts';
 import { isMissing, TimeColumn } from './times.ts';
+import { ColumnSums, hasTotalLabel } from './totals.ts';
 import { AmountColumns, ColumnList, TextColumns } from './values.ts';
 
 const MILLIS = 1_000;
@@ -170,6 +172,7 @@ class JobReader {
   /** how often each requeued job has appeared in the table so far, by job id */
   readonly #attempts = new Map<string, number>();
   readonly #openEnds = new OpenEnds();
+  readonly #sums = new ColumnSums();
   #lastId = '';
   #gpuMillis = -1;
   /**
@@ -202,7 +205,7 @@ class JobReader {
       };
       return new TimeColumn(columns.positionOf(factor), { ...factor, unit }, kind);
     };
-    const tres = { ids: context.options.gpuTres.split(',').filter(Boolean), notes: context.notes };
+    const tres = { resources: new GpuResources(context.options.gpuTres), notes: context.notes };
     const amount = (field: Field, mayLack: boolean): AmountColumns | undefined =>
       found[field] && new AmountColumns(columns, field, found[field], mayLack, tres);
     this.#submit = time('submit');
@@ -217,7 +220,7 @@ class JobReader {
       this.#timeLimit = columns.positionOf({ column: format.timeLimit });
     this.#deadline = time('deadline');
     this.#priority = found.priority && columns.positionOf(found.priority[0]!);
-    const gpus = amount('gpus', format.mayLack === true);
+    const gpus = amount('gpus', format.blankMeansNoGpu === true);
     const own = format.gpusOf?.(header, (column) => columns.positionOf({ column }), tres);
     this.#gpus = own === undefined ? gpus : { read: own, where: (row) => gpus!.where(row) };
     this.#cpus = amount('cpus', true);
@@ -238,8 +241,21 @@ class JobReader {
     this.#zeroes = there.map((column) => columns.positionOf({ column }));
   }
 
-  /** Adds the job in one table row. Validates first, so that a bad row adds no partial job. */
   read(row: TableRow): void {
+    try {
+      this.#readJob(row);
+    } catch (error) {
+      if (!(error instanceof RowFault && hasTotalLabel(row))) throw error;
+      this.#noteTotal(row);
+    }
+  }
+
+  #noteTotal(row: TableRow): void {
+    this.#note(row, 'totals-row', 'left out: rows of totals');
+  }
+
+  /** Adds the job in one table row. Validates first, so that a bad row adds no partial job. */
+  #readJob(row: TableRow): void {
     const format = this.#format;
     const name = this.#id?.read(row) ?? '';
     if (format.isPart?.(name, this.#lastId)) {
@@ -259,13 +275,18 @@ class JobReader {
     const isOlder = format.hasOpenEnds === true && !this.#isDated && Number.isNaN(submit);
     if (isOlder) submit = start = start || 0;
     else if (start === 0 && submit >= SURELY_A_DATE) start = Number.NaN;
-    if (start! < submit) row.fail(this.#start!.c, `a time not before ${this.#submit!.name}`);
+    if (start! < submit) this.#expectClockChange(row, this.#start!, this.#submit!, start!, submit);
     const shape = this.#shapeOf(row);
     const began = start ?? submit;
     const isTimedByEnds = this.#hasOnlyEnd(row);
     const duration = isTimedByEnds
       ? this.#timeUntil(this.#spareEnd!, row, began)
       : this.#durationOf(row, began);
+    const numbers = { submit, duration, gpuMillis: this.#gpuMillis };
+    if (Number.isNaN(began + duration) ? hasTotalLabel(row) : this.#sums.isTotal(row, numbers)) {
+      this.#noteTotal(row);
+      return;
+    }
     const priority = this.#priority === undefined ? 0 : this.#priorityOf(row, this.#priority);
     const deadline = this.#deadline?.read(row);
     const gpuMemoryMb = this.#gpuMemory?.read(row);
@@ -282,6 +303,7 @@ class JobReader {
     }
     const id = this.#id === undefined ? '' : this.#distinctId(row, name, began);
     if (id === undefined) return;
+    this.#sums.add(numbers);
     const jobs = this.#jobs;
     if (outlives || isOlder || this.#isRunning(row, submit)) {
       this.#note(
@@ -405,8 +427,26 @@ class JobReader {
   #timeUntil(column: TimeColumn, row: TableRow, start: number): number {
     const end = column.read(row);
     if (end === 0 && (start >= SURELY_A_DATE || Number.isNaN(start))) return Number.NaN;
-    if (end < start) row.fail(column.c, `a time not before ${(this.#start ?? this.#submit)!.name}`);
-    return end - start;
+    if (!(end < start)) return end - start;
+    this.#expectClockChange(row, column, (this.#start ?? this.#submit)!, end, start);
+    return end + HOUR_MS - start;
+  }
+
+  /** Rejects a row whose `later` time reads earlier, unless the clock went back in between. */
+  #expectClockChange(
+    row: TableRow,
+    later: TimeColumn,
+    earlier: TimeColumn,
+    laterMs: number,
+    earlierMs: number,
+  ): void {
+    if (!later.isLocalTime || !mayBeRepeatedHour(earlierMs, laterMs))
+      row.fail(later.c, `a time not before ${earlier.name}`);
+    this.#note(
+      row,
+      'clock-change',
+      'times taken to lie in the hour that repeats after summer time',
+    );
   }
 
   /**

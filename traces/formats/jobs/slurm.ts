@@ -2,7 +2,8 @@ import { NbosError } from '../../../core/errors.ts';
 import type { NoteList } from '../../native/notes.ts';
 import { columnIn, type Header } from '../../tables/header.ts';
 import type { TableRow } from '../../tables/table-row.ts';
-import { type GpuRemark, migShare, noteGpuName } from '../gpu-names.ts';
+import { migShare, noteGpuName } from '../gpu-names.ts';
+import { type GpuResources, inThousandths, mayBeGpu, unknownResource } from '../gpu-resources.ts';
 import { isMissing } from './times.ts';
 
 /** Quirks of Slurm's accounting data: unquoted fields, job steps and resource (TRES) lists. */
@@ -58,9 +59,10 @@ export function isSlurmStep(id: string, before: string): boolean {
 const GPU_HASH = '7696487';
 /** The first id that Slurm's database gives to site-defined resources. */
 const FIRST_SITE_ID = 1001;
-const GPU_ENTRY = new RegExp(
-  `^(?:PER_\\w+:)?(?:gres[/:])?(?:gpu|${GPU_HASH})(:(?!\\d+(?:\\(|$))[^=:(]+)?(?:[=:](\\d+))?(?:\\(.*)?$`,
-);
+/** An entry of a resource list: its name, the type of GPU if any, and its count. */
+const ENTRY =
+  /^(?:PER_\w+:)?((?:gres[/:])?[^=:]+)(?::(?![\d.]+[KMGT]?$)([^=:]+))?(?:[=:]([\d.]+)[KMGT]?)?$/;
+const GPU_NAME = new RegExp(`^(gres[/:])?(gpu|${GPU_HASH})$`);
 /**
  * Matches the entries of a Slurm resource list that request no device, such as cpu, mem or any
  * count of 0. This includes gpumem and gpuutil, which Slurm derives from a job's GPUs.
@@ -69,47 +71,67 @@ const OTHER_ENTRY =
   /^((cpu|mem|node|billing|energy|vmem|pages|fs|ic|bb|license|gres\/gpu(mem|util))([/=:]|$))|[=:]0$/;
 
 export interface TresContext {
-  /** the numeric resource (TRES) ids that mean GPUs in Slurm's database, from --gpu-tres */
-  readonly ids: readonly string[];
+  readonly resources: GpuResources;
   readonly notes: NoteList;
+}
+
+/** The GPUs in a resource list, with the names that need a warning or an error. */
+interface ListedGpus {
+  /** NaN for a list of numeric ids if --gpu-tres names none */
+  readonly gpus: number;
+  readonly migSlices: readonly string[];
+  readonly unknown: readonly string[];
+}
+
+/** The entries of one resource, such as `gres/gpu=3` and `gres/gpu:a100=2`. */
+interface Tally {
+  readonly gpusPerUnit: number;
+  total: number;
+  typedUnits: number;
+  typedGpus: number;
 }
 
 /**
  * Counts the GPUs in a resource list: `cpu=8,gres/gpu=2,gres/gpu:a100=2`, `gpu:v100:2`, a bare
- * `gpu`, `1=8,1002=2` with the GPUs' `ids`, or the list of `sacct --json`. Typed entries repeat the
- * untyped total, so they are not added to it. NaN for a list of numeric ids if `ids` is empty.
- * `remarks` receives the names of MIG slices and of entries that are not understood.
+ * `gpu`, `1=8,1002=2` with ids from --gpu-tres, or the list of `sacct --json`.
  */
-function tresGpus(text: string, ids: readonly string[], remarks: Map<string, GpuRemark>): number {
-  let total: number | undefined;
-  let [typed, typedGpus] = [0, 0];
-  for (const raw of text.startsWith('[')
+function tresGpus(text: string, resources: GpuResources): ListedGpus {
+  const tallies = new Map<string, Tally>();
+  const migSlices: string[] = [];
+  const unknown: string[] = [];
+  const entries = text.startsWith('[')
     ? entriesOfJson(text)
-    : text.replace(/\([^()]*\)/g, '').split(',')) {
-    const entry = raw.trim();
-    const [, id, amount] = /^(\d+)=(\d+)$/.exec(entry) ?? [];
-    if (id !== undefined) {
-      if (ids.includes(id)) total = (total ?? 0) + Number(amount);
-      else if (Number(id) < FIRST_SITE_ID) continue;
-      else if (ids.length === 0) return Number.NaN;
-      else if (Number(amount) > 0) remarks.set(`TRES ${id}`, 'resource-ignored');
+    : text.replace(/\([^()]*\)/g, '').split(',');
+  for (const entry of entries.map((raw) => raw.replace(/\(.*/, '').trim())) {
+    if (isMissing(entry) || OTHER_ENTRY.test(entry)) continue;
+    const [, name = entry, type, count = 1] = ENTRY.exec(entry) ?? [];
+    const isGpu = GPU_NAME.test(name);
+    const isId = !isGpu && /^\d+=/.test(entry);
+    const gpusPerUnit = isGpu ? 1 : resources.gpusPerUnit(name);
+    if (gpusPerUnit === undefined) {
+      if (isId && Number(name) < FIRST_SITE_ID) continue;
+      if (isId && !resources.hasIds) return { gpus: Number.NaN, migSlices, unknown };
+      if (!unknown.includes(name)) unknown.push(name);
       continue;
     }
-    const [isGpu, type, count = 1] = GPU_ENTRY.exec(entry) ?? [];
-    if (isGpu === undefined) {
-      if (!OTHER_ENTRY.test(entry) && !isMissing(entry))
-        remarks.set(entry.replace(/[=:][\d.]+[KMGT]?$/, ''), 'resource-ignored');
-    } else if (type === undefined) total ??= Number(count);
-    else {
-      const slice = migShare(type);
-      if (slice !== undefined) remarks.set(`gpu${type}`, 'gpu-mig');
-      typed += Number(count);
-      typedGpus += Number(count) * (slice ?? 1);
+    const tally = tallies.get(name) ?? { gpusPerUnit, total: 0, typedUnits: 0, typedGpus: 0 };
+    tallies.set(name, tally);
+    if (type === undefined) {
+      tally.total ||= Number(count);
+      continue;
     }
+    const stated = resources.gpusPerUnit(`${name}:${type}`);
+    const slice = stated === undefined && isGpu ? migShare(type) : undefined;
+    if (slice !== undefined) migSlices.push(`gpu:${type}`);
+    tally.typedUnits += Number(count);
+    tally.typedGpus += Number(count) * (stated ?? slice ?? gpusPerUnit);
   }
   // The total (`gres/gpu=N`) includes the entries with a GPU type, but counts each MIG slice as a
   // whole GPU. So add only the part of the total that the typed entries do not cover.
-  return typedGpus + Math.max(0, (total ?? 0) - typed);
+  let gpus = 0;
+  for (const { gpusPerUnit, total, typedUnits, typedGpus } of tallies.values())
+    gpus += typedGpus + Math.max(0, total - typedUnits) * gpusPerUnit;
+  return { gpus: inThousandths(gpus), migSlices, unknown };
 }
 
 /**
@@ -148,26 +170,37 @@ function entriesOfJson(text: string): string[] {
 }
 
 /**
- * Counts the GPUs in the Slurm resource list in column `c`. `noted` collects the resource names
- * already warned about for this row, to avoid counting a warning twice.
- * @throws NbosError usage if the GPU's numeric resource id is unknown
+ * Finds the first of the row's `columns` whose resource list has GPUs, and counts them.
+ * @throws NbosError usage if the GPU's numeric resource id is unknown; RowFault for a resource of
+ * unknown size
  */
 export function rowTresGpus(
   row: TableRow,
-  c: number,
-  { ids, notes }: TresContext,
-  noted: string[] = [],
-): number {
-  const text = row.text(c);
-  const remarks = new Map<string, GpuRemark>();
-  const gpus = tresGpus(text, ids, remarks);
-  for (const [name, remark] of remarks) {
-    if (!noted.includes(name)) noteGpuName(notes, remark, name, row.where(c));
-    noted.push(name);
+  columns: readonly number[],
+  { resources, notes }: TresContext,
+): { readonly gpus: number; readonly c: number | undefined } {
+  const unknown = new Map<string, number>();
+  let found: ReturnType<typeof rowTresGpus> = { gpus: 0, c: undefined };
+  for (const c of columns) {
+    const listed = tresGpus(row.text(c), resources);
+    if (Number.isNaN(listed.gpus)) throw unnamedIds(row, c);
+    for (const name of listed.unknown) if (!unknown.has(name)) unknown.set(name, c);
+    for (const name of listed.migSlices) noteGpuName(notes, 'gpu-mig', name, row.where(c));
+    if (listed.gpus === 0) continue;
+    found = { gpus: listed.gpus, c };
+    break;
   }
-  if (!Number.isNaN(gpus)) return gpus;
+  for (const [name, c] of unknown) {
+    if (mayBeGpu(name, found.gpus)) throw unknownResource(name, row.where(c));
+    noteGpuName(notes, 'resource-ignored', name, row.where(c));
+  }
+  return found;
+}
+
+function unnamedIds(row: TableRow, c: number): NbosError {
+  const text = row.text(c);
   const seen = [...text.matchAll(/(\d{4,})=/g)].map(([, id]) => `--gpu-tres ${id}`);
-  throw new NbosError(
+  return new NbosError(
     'usage',
     `${row.where(c)}: found "${text.slice(0, 80)}", whose resources have numbers for names`,
     `"sacctmgr show tres" says which is gres/gpu. Then add it: ${seen.join(' or ')}`,
@@ -188,21 +221,13 @@ export function sacctGpus(
 ): (row: TableRow) => number {
   const there = (...wanted: readonly string[]): string[] =>
     wanted.flatMap((name) => names[columnIn(names, name)] ?? []);
-  const sources = there(...SACCT_GPU_COLUMNS).map((name) => ({
-    c: positionOf(name),
-    isPerNode: columnIn([name], 'ReqGRES') === 0,
-  }));
-  const [nodes] = sources.some(({ isPerNode }) => isPerNode)
-    ? there('NNodes', 'AllocNodes', 'ReqNodes').map(positionOf)
-    : [];
+  const sources = there(...SACCT_GPU_COLUMNS).map(positionOf);
+  const [perNode] = there('ReqGRES').map(positionOf);
+  const [nodes] =
+    perNode === undefined ? [] : there('NNodes', 'AllocNodes', 'ReqNodes').map(positionOf);
   return (row) => {
-    const noted: string[] = [];
-    for (const { c, isPerNode } of sources) {
-      const gpus = rowTresGpus(row, c, context, noted);
-      if (gpus === 0) continue;
-      const isTotal = !isPerNode || nodes === undefined || row.text(c).startsWith('PER_JOB');
-      return isTotal ? gpus : gpus * Math.max(1, row.integer(nodes));
-    }
-    return 0;
+    const { gpus, c } = rowTresGpus(row, sources, context);
+    const isTotal = nodes === undefined || c !== perNode || row.text(c!).startsWith('PER_JOB');
+    return isTotal ? gpus : gpus * Math.max(1, row.integer(nodes));
   };
 }

@@ -74,6 +74,11 @@ export class TimeColumn {
     return this.#isText === false && this.#unitMs === undefined;
   }
 
+  /** Whether this time column holds dates without a time zone. */
+  get isLocalTime(): boolean {
+    return this.#isZoneless;
+  }
+
   /** Factor that converts this column's numbers to ms; undefined for text or an unstated unit. */
   get namedUnitMs(): number | undefined {
     return this.#isText === false ? this.#unitMs : undefined;

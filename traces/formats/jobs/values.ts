@@ -84,7 +84,7 @@ export class AmountColumns {
   #fromTres(row: TableRow, c: number): number | undefined {
     const field = this.#field;
     if (field === 'cpus' || field === 'memory') return tresAmount(row.text(c), field);
-    return rowTresGpus(row, c, this.#tres);
+    return rowTresGpus(row, [c], this.#tres).gpus;
   }
 
   /**
