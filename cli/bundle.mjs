@@ -8,9 +8,11 @@ const OUT = resolve('dist', 'bundle');
 /** Packages that most starts load. The others are native, read own files, or are seldom used. */
 const BUNDLED = [
   '@hono/node-server',
+  'chardet',
   'csv-parse',
   'd3-random',
   'hono',
+  'leven',
   'openid-client',
   'p-limit',
   'p-map',

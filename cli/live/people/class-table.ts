@@ -3,7 +3,7 @@ import { parse } from 'csv-parse/sync';
 import { NbosError } from '../../../core/errors.ts';
 import { kindOf } from '../../../traces/files/input.ts';
 import { headersIn, type Separator, splitLine } from '../../../traces/tables/header.ts';
-import { readText } from '../../../traces/tables/text.ts';
+import { decodeText, readText } from '../../../traces/tables/text.ts';
 
 /** Finds the column of user names in a class list, as a spreadsheet or a course system saves it. */
 
@@ -158,7 +158,7 @@ async function wholeText(file: string): Promise<string> {
   // A pipe, such as /dev/stdin, can be read only once.
   const isPipe =
     statSync(file, { throwIfNoEntry: false })?.isFile() === false && kindOf(file) === 'file';
-  for await (const chunk of isPipe ? createReadStream(file) : readText(file)) {
+  for await (const chunk of isPipe ? decodeText(file, createReadStream(file)) : readText(file)) {
     chunks.push(chunk);
     bytes += chunk.length;
     if (bytes > MAX_BYTES)
