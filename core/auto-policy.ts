@@ -6,7 +6,6 @@ import { ahead } from './policies/ahead.ts';
 import { fair } from './policies/fair.ts';
 import type { Policy } from './policies/policy.ts';
 import { shared } from './policies/shared.ts';
-import { revisionOf } from './revisions/revisions.ts';
 
 export const AUTO = {
   name: 'auto',
@@ -18,7 +17,7 @@ export function autoPolicy(...layers: readonly PartialConfig[]): Policy {
   const config = resolveConfig(ahead.defaults, { gpuSharing: 'managed' }, ...layers);
   const { min, max } = hostBoundsOf(config);
   if (min < max && config.scaling !== 'none') return ahead;
-  return config.gpuSharing === 'none' || !revisionOf(config).sharesByDefault ? fair : shared;
+  return config.gpuSharing === 'none' ? fair : shared;
 }
 
 /** Tells the user which policy `auto` chose, and why. */

@@ -520,11 +520,6 @@ export interface ExecutionReleased {
   keeps?: ProcessFacts | undefined;
   /** the part of `runMs` that neighbours on a shared GPU added; only the simulator knows it */
   slowedMs?: number;
-  /**
-   * Only in journals of 0.3.0: the kernel's next cell, which its host had already started with the
-   * same resources. The ended cell then completes without `execution-replied`.
-   */
-  successor?: number | undefined;
 }
 /** Reports that a cell's reply has been sent, so that the kernel is free for its next cell. */
 export interface ExecutionReplied {

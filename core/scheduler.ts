@@ -1,4 +1,6 @@
 import { shouldStartAgain } from './allocation/free-gpu.ts';
+import { MEASURED_RULES } from './allocation/need.ts';
+import { PLAIN_RULES } from './allocation/plain-rules.ts';
 import { reportWait } from './allocation/wait-report.ts';
 import { adoptExecution, adoptReturned, adoptSession } from './cells/adoption.ts';
 import { containerLost, deviceExcluded, deviceRestored, hostLost } from './cells/losses.ts';
@@ -52,7 +54,6 @@ import { beginRound, emptyForLong } from './kernels/scaling.ts';
 import { PLACEMENTS } from './placements/index.ts';
 import type { Policy } from './policies/policy.ts';
 import { armPolicyTimer, runPolicyTimer } from './policy-timer.ts';
-import { rulesOf } from './revisions/revisions.ts';
 import { settle } from './settle.ts';
 import { gpusMeasured, gpuVacated, observeKept, sessionReset } from './sharing/reports.ts';
 import type { Execution } from './state/execution.ts';
@@ -244,7 +245,7 @@ export class Core {
 
   /** Creates a scheduler with empty state. The first event must be `cluster-started`. */
   static create(config: Config, policy: Policy, options: CoreOptions = {}): Core {
-    return new Core(newState(config, policy, placementOf(config), rulesOf(config), options));
+    return new Core(emptyState(config, policy, options));
   }
 
   /** Restores a scheduler from a snapshot taken under the same policy and configuration. */
@@ -254,7 +255,7 @@ export class Core {
     policy: Policy,
     options: CoreOptions = {},
   ): Core {
-    const state = newState(config, policy, placementOf(config), rulesOf(config), options);
+    const state = emptyState(config, policy, options);
     restoreState(state, snapshot);
     return new Core(state);
   }
@@ -305,6 +306,11 @@ export class Core {
   check(): void {
     if (!this.state.inBatch) checkInvariants(this.state);
   }
+}
+
+function emptyState(config: Config, policy: Policy, options: CoreOptions): State {
+  const memory = config.gpuSharing === 'plain' ? PLAIN_RULES : MEASURED_RULES;
+  return newState(config, policy, placementOf(config), memory, options);
 }
 
 function placementOf(config: Config) {

@@ -10,7 +10,6 @@ import type {
 } from '../core/effects.ts';
 import { TIMER_KINDS } from '../core/events.ts';
 import { roomToSuspendMb } from '../core/gpus/parking.ts';
-import { revisionOf } from '../core/revisions/revisions.ts';
 import { processIn } from '../core/state/gpu.ts';
 import type { State } from '../core/state/state.ts';
 import type { Trace } from '../traces/native/trace.ts';
@@ -198,7 +197,7 @@ export class SimCluster {
     const fails = this.faults.scaleOutFails(host, now);
     // A fixed cluster is up when the trace begins. If its hosts booted one after another, the first
     // would get every notebook that is open by then.
-    const isUp = this.config.fixed && now === 0 && revisionOf(this.config).startsHostsUp;
+    const isUp = this.config.fixed && now === 0;
     const at = isUp ? now : now + this.latencies.hostStartMs(host);
     this.push(at, fails ? KIND.hostFailed : KIND.hostUp, host);
   }
@@ -252,11 +251,9 @@ export class SimCluster {
       const readMs = this.latencies.stateReadMs(bytes, session, cell, attempt);
       const linkMs = (this.linkFreeAt.get(effect.host) ?? 0) - now - migrationMs;
       stateReadMs = Math.max(starts, linkMs) + readMs;
-      if (this.config.sharedLinks) {
-        const endsAt = now + migrationMs + Math.max(0, linkMs) + readMs;
-        this.linkFreeAt.set(effect.host, endsAt);
-        this.reads.set(container, { host: effect.host, readMs, endsAt });
-      }
+      const endsAt = now + migrationMs + Math.max(0, linkMs) + readMs;
+      this.linkFreeAt.set(effect.host, endsAt);
+      this.reads.set(container, { host: effect.host, readMs, endsAt });
     }
     this.joins.set(container, { migrationMs, stateReadMs });
     this.push(now + migrationMs + stateReadMs, KIND.replicaJoined, container);

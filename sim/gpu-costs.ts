@@ -1,8 +1,6 @@
 import type { Config } from '../core/config/options.ts';
 import type { Execute, GpuPlan } from '../core/effects.ts';
-import { revisionOf } from '../core/revisions/revisions.ts';
 import type { GpuWork, ProcessFacts } from '../core/state/kept.ts';
-import type { Revision } from '../core/state/rules.ts';
 import type { Latencies } from './chance/latency.ts';
 import type { SessionTraits } from './chance/session-traits.ts';
 import { HostDisk } from './host-disk.ts';
@@ -16,7 +14,6 @@ const BYTES_PER_MB = 1e6;
  */
 export class GpuCosts {
   readonly #config: Config;
-  readonly #revision: Revision;
   readonly #latencies: Latencies;
   readonly #traits: SessionTraits;
   /** by session: number of the latest cell that ran on GPUs; -1 before the first */
@@ -41,12 +38,11 @@ export class GpuCosts {
   /** by session: when its process has finished parking or restarting */
   readonly #settledAt: Float64Array;
   readonly #diskOfHost: HostDisk[] = [];
-  /** by session: the disk that takes its saves; undefined if saves do not slow each other */
+  /** by session: the disk that takes its saves; undefined before its first save */
   readonly #disk: (HostDisk | undefined)[];
 
   constructor(config: Config, sessions: number, latencies: Latencies, traits: SessionTraits) {
     this.#config = config;
-    this.#revision = revisionOf(config);
     this.#latencies = latencies;
     this.#traits = traits;
     this.#cell = new Int32Array(sessions).fill(-1);
@@ -175,7 +171,7 @@ export class GpuCosts {
 
   /** Where GPUs are shared, a cell is answered before its model is copied to host memory. */
   get #copiesAfterReply(): boolean {
-    return this.#config.gpuSharing === 'managed' && this.#revision.measuresMemory;
+    return this.#config.gpuSharing === 'managed';
   }
 
   #savesAfter(session: number, cell: number, workMs: number, copyMs: number): boolean {
@@ -208,7 +204,6 @@ export class GpuCosts {
     this.#creditMs[session] = saves ? 0 : this.#creditMs[session]! + saveShare * workMs;
     const copiedAt = this.#copiesAfterReply ? now + copyMs : now;
     this.#writingAt[session] = saves ? copiedAt : Number.POSITIVE_INFINITY;
-    if (!this.#revision.sharesDisk) return;
     const disk = (this.#diskOfHost[host] ??= new HostDisk());
     disk.advance(now);
     disk.write(session, saves ? copiedAt : now + saveIdleMs + copyMs, this.#writeMs(session));

@@ -56,7 +56,7 @@ export class SharedGpus {
     const { cellGpuLoad, switchingShare } = this.#state.config;
     const busy = [...runs].filter(({ load }) => load > 0);
     if (busy.length <= 1) return 1;
-    // Multiply a uniform GPU load: a sum rounds differently, and would change runs of 0.5.0.
+    // Multiply a uniform GPU load: a sum would gather rounding errors.
     const total = cellGpuLoad * busy.length || busy.reduce((sum, { load }) => sum + load, 0);
     return sharedSpeed(total, switchingShare);
   }
@@ -81,9 +81,9 @@ export class SharedGpus {
     return processIn(this.#state.hosts[run.host]!, run.container)?.keptMb ?? 0;
   }
 
-  /** As PyTorch does, a process keeps a cell's peak as its cache. Runs of 0.5.0 had no caches. */
+  /** As PyTorch does, a process keeps a cell's peak as its cache. */
   #keepsCache({ sharedGpu }: Run): boolean {
-    return this.#state.revision.measuresMemory && sharedGpu !== -1;
+    return sharedGpu !== -1;
   }
 
   /** A notebook is taken to fit the host's largest GPU, because the trace shows that it ran. */

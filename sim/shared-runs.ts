@@ -56,8 +56,8 @@ export class SharedRuns {
   }
 
   get #asksForRoom(): boolean {
-    const { memory, config } = this.#parts.state;
-    return memory.asksForRoom && config.askForRoom === 1;
+    const { gpuSharing, askForRoom } = this.#parts.state.config;
+    return gpuSharing === 'managed' && askForRoom === 1;
   }
 
   #givesCache(session: number, keptMb: number, cacheMb: number): void {
@@ -100,7 +100,7 @@ export class SharedRuns {
     this.#setSpeeds(run, now);
     if (run.needMb > 0 && run.endAt > now + OBSERVE_MS)
       this.#push(now + OBSERVE_MS, KIND.observed, run);
-    const steps = this.#parts.state.memory.asksForRoom ? gpus.planReserve(run) : [];
+    const steps = this.#parts.state.config.gpuSharing === 'managed' ? gpus.planReserve(run) : [];
     if (steps.length === 0) return [];
     this.#clearMs(run, steps, now);
     return [this.#reportOn(run, now), ...this.#reportsOn(run, steps, now)];

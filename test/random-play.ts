@@ -13,7 +13,6 @@ import {
   randomGangRun,
   randomGpuRun,
   randomNewSiteRun,
-  randomOldRun,
   randomRun,
   randomSharingRun,
 } from './random-run.ts';
@@ -187,6 +186,5 @@ export const KINDS = [
   ['runs with pinned kernels on crowded GPUs', randomGpuRun, runWithAgents, 1],
   ['runs in which users take turns', randomFairShareRun, runWithFairShare, 1],
   ['runs on shared GPUs', randomSharingRun, runWithFairShare, 1],
-  ['runs under earlier revisions', randomOldRun, runWithFairShare, 1],
   ['runs of a new site', randomNewSiteRun, runAsNewSite, 7],
 ] as const;

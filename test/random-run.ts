@@ -168,13 +168,6 @@ export function randomSharingRun(seed: number): RandomRun {
   };
 }
 
-/** Users take turns or share GPUs under the rules of an earlier release. */
-export function randomOldRun(seed: number): RandomRun {
-  const schedulerRevision = new Dice(seed ^ 0x01d).of([1, 2, 3, 3]);
-  const drawn = (schedulerRevision === 3 ? randomSharingRun : randomFairShareRun)(seed);
-  return { ...drawn, config: { ...drawn.config, schedulerRevision } };
-}
-
 /** What a new site runs: the default policy on fixed servers with unequal GPUs, and often little RAM. */
 export function randomNewSiteRun(seed: number): RandomRun {
   const dice = new Dice(seed ^ 0x517e);

@@ -15,7 +15,6 @@ import {
   randomGangRun,
   randomGpuRun,
   randomNewSiteRun,
-  randomOldRun,
   randomRun,
   randomSharingRun,
 } from './random-run.ts';
@@ -70,7 +69,7 @@ test('reads of crashed containers do not clog the link to the store for ever', (
   runWithFairShare(randomSharingRun(824_063_744)));
 
 test("a neighbour's cell without GPUs does not undo a suspension at once", () =>
-  runWithFairShare(randomOldRun(149_577_907)));
+  runWithFairShare(randomSharingRun(149_577_907)));
 
 test("a suspended cell resumes when a neighbour's cell without GPUs runs long", () =>
   runWithFairShare(randomSharingRun(963_847_545)));

@@ -14,6 +14,7 @@ import type { RunSource } from '../../experiments/run/execute.ts';
 import { Engine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { withoutRemovedOptionsAloud } from '../../traces/files/removed-options.ts';
 import { withoutGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { NoteList } from '../../traces/native/notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -47,7 +48,8 @@ export async function repeatable(
   try {
     const { policy, hash } = await resolvePolicy(source.policy);
     if (hash !== source.policyHash) return `${source.policy} has changed since the run`;
-    const config = configFor(policy, BEFORE_THESE_OPTIONS, record['config'] as PartialConfig);
+    const stored = withoutRemovedOptionsAloud(folder, record['config'] as object);
+    const config = configFor(policy, BEFORE_THESE_OPTIONS, stored as PartialConfig);
     what = 'trace cannot be read';
     const { trace: loaded } = await loadSource(given, spec, source);
     const traceHash = (record['trace'] as { hash?: string } | undefined)?.hash;

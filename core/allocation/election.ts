@@ -77,7 +77,7 @@ export function chooseExecutor(state: State, session: Session, execution: Execut
  * would discard that state and free nothing.
  */
 function staysWithModel(state: State, session: Session, { need, moves }: Execution): boolean {
-  if (need.gpuMillis > 0 || moves || !state.revision.tracksModels) return false;
+  if (need.gpuMillis > 0 || moves) return false;
   const { host, container } = session.replicas[session.lastReplica]!;
   return hasCuda(processIn(state.hosts[host]!, container));
 }

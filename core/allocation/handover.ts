@@ -3,7 +3,6 @@ import { byLoss } from '../gpus/end-order.ts';
 import { shared } from '../policies/shared.ts';
 import {
   type Demand,
-  type DemandRule,
   type GpuOccupancy,
   type GpuProcess,
   hasCuda,
@@ -48,8 +47,6 @@ export interface GpuHost<P> extends GpuOccupancy<P> {
   readonly parkedMoves: boolean;
   /** sorts the processes that could give way on a shared GPU; by default the longest idle first */
   readonly order?: ((a: P, b: P) => number) | undefined;
-  /** replaces `demandOf` where a run of an earlier revision is repeated */
-  readonly demandOf?: DemandRule | undefined;
 }
 
 function demandOf(
@@ -147,7 +144,7 @@ class HandoverBuilder<P extends GpuProcess> {
 
   makeRoom(gpu: number, claim: MemoryClaim): void {
     const host = this.#host;
-    const { wantedMb, neededMb, minMb } = (host.demandOf ?? demandOf)(host, this.#own, gpu, claim);
+    const { wantedMb, neededMb, minMb } = demandOf(host, this.#own, gpu, claim);
     let freeMb = roomMb(host, gpu, this.#own);
     if (freeMb >= wantedMb) return;
     const others = this.#remainingOn(gpu).sort(host.order ?? shared.giveWay);

@@ -19,13 +19,11 @@ export function gpuHostOf(
 ): GpuHost<TrackedProcess> {
   const { gpus } = host;
   const { parkedMoves } = state.config;
-  const { demandOf } = state.memory;
   return {
     gpus,
     processes,
     parkedBudgetMb: parkedBudgetMb(state, host),
     parkedMoves,
-    demandOf,
     order: orderOf(state),
   };
 }

@@ -22,8 +22,6 @@ import { MAX_MEASURING_MS, sweepMb } from './sweeps.ts';
 const PROMISE_MS = 60_000;
 
 export const MEASURED_RULES: MemoryRules<State> = {
-  sharesJobs: true,
-  asksForRoom: true,
   claimOf,
   sizeMb: ({ neededMb = 0 }) => neededMb,
   wantsLargest: (_state, _use, cell) => cell?.sharing?.repeat === 'lacked-memory',

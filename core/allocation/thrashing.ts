@@ -83,7 +83,7 @@ export function overflowAt(
   if (!state.crowds.has(host)) state.crowds.set(host, crowdOn(state, host));
   const crowd = state.crowds.get(host);
   if (crowd === undefined) return undefined;
-  const ownMb = sizeMb(state, proc, crowd.typical);
+  const ownMb = sizeMb(state, proc);
   if (withMarginMb(ownMb) <= crowd.freeMb || ownMb <= crowd.spareMb) return undefined;
   // A notebook that fills a GPU has no margin there, but pushes nobody out of an empty one.
   const { memoryMb, outsideMb } = host.gpus[candidate.gpu]!;
@@ -104,9 +104,9 @@ function crowdOn(state: State, host: Host): Crowd | undefined {
     (each) =>
       (hasCuda(each) || each.claim !== undefined) && unusedAt(state, each, contention) > state.now,
   );
-  const typical = typicalOf(state, inUse);
+  const typical = typicalOf(inUse);
   if (typical === undefined || typical.keptMb === 0) return undefined;
-  const usedMb = inUse.reduce((sum, each) => sum + sizeMb(state, each, typical), 0);
+  const usedMb = inUse.reduce((sum, each) => sum + sizeMb(state, each), 0);
   return {
     typical,
     freeMb: Math.max(...host.gpus.map((_, gpu) => uncommittedMb({ host, gpu }))),
@@ -116,11 +116,8 @@ function crowdOn(state: State, host: Host): Crowd | undefined {
   };
 }
 
-function sizeMb(state: State, proc: TrackedProcess, typical: TrackedProcess): number {
-  const rules = state.memory;
-  const use = gpuUseOf(state.sessions[proc.session]!);
-  const mb = proc.keptMb || rules.sizeMb(use);
-  return rules.isGrowing && (mb === 0 || rules.isGrowing(use)) ? Math.max(mb, typical.keptMb) : mb;
+function sizeMb({ memory, sessions }: State, proc: TrackedProcess): number {
+  return proc.keptMb || memory.sizeMb(gpuUseOf(sessions[proc.session]!));
 }
 
 /** Each newcomer that pushes a notebook out of the host restarts the wait of the others. */
@@ -128,14 +125,10 @@ function inLineSince(state: State, cell: Execution, { overflowedAt = 0 }: Host):
   return Math.max(waitingSince(state, cell), overflowedAt);
 }
 
-/** The process of median size, if possible among those that have stopped growing. */
-function typicalOf(state: State, processes: readonly TrackedProcess[]): TrackedProcess | undefined {
+/** The process of median size. */
+function typicalOf(processes: readonly TrackedProcess[]): TrackedProcess | undefined {
   const known = processes.filter(hasCuda).sort((a, b) => a.keptMb - b.keptMb);
-  const settled = known.filter(
-    ({ session }) => !state.memory.isGrowing?.(gpuUseOf(state.sessions[session]!)),
-  );
-  const sample = settled.length > 0 ? settled : known;
-  return sample[Math.floor(sample.length / 2)];
+  return known[Math.floor(known.length / 2)];
 }
 
 /** The memory of as many processes like this one as the host can hold, resident or parked. */

@@ -14,14 +14,12 @@ import { stopContainer, stopOtherParts } from '../hosts/containers.ts';
 import { observeEnd } from '../sharing/reports.ts';
 import { isDueElseWake } from '../sharing/review.ts';
 import { type Execution, STEP, stoodStillMs } from '../state/execution.ts';
-import { devicesOf } from '../state/host.ts';
 import { markCell } from '../state/marks.ts';
 import { gpuUseOf } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
 import { answer, noteReason, retry } from './answer.ts';
 import { explainSlowdown } from './explain.ts';
 import { endRun, loseRun, returnContainers } from './run.ts';
-import { equalNext, startSuccessor } from './successor.ts';
 import { awaitGpusInRun } from './suspension.ts';
 
 const RETRY_AFTER_YIELD_MS = 1_000;
@@ -71,8 +69,6 @@ export function released(state: State, event: ExecutionReleased): void {
   explainSlowdown(state, execution);
   execution.steps[STEP.device_unload]! += event.deviceUnloadMs;
   execution.steps[STEP.state_commit]! += event.stateCommitMs;
-  const next = event.successor === undefined ? undefined : equalNext(state, execution);
-  const devices = devicesOf(execution);
   const host = endRun(state, session, execution);
   countGpuWork(state, execution, event);
   if (event.keeps !== undefined) noteProcess(state, host, execution.container, event.keeps);
@@ -83,10 +79,6 @@ export function released(state: State, event: ExecutionReleased): void {
   session.lastContainer = execution.container;
   session.executed++;
   returnContainers(state, execution);
-  if (next === undefined || next.cell !== event.successor) return;
-  notifyOutcome(state, execution);
-  answer(state, execution, 'completed');
-  startSuccessor(state, next, devices);
 }
 
 function countGpuWork({ totals }: State, execution: Execution, { cards }: ExecutionReleased) {

@@ -32,7 +32,7 @@ export function submit(state: State, event: CellSubmitted): void {
   execution.expectedMs = event.expectedMs;
   execution.moves = event.moves === true;
   execution.job = event.job;
-  const isWhole = event.wholeGpus || execution.moves || (event.isJob && !state.memory.sharesJobs);
+  const isWhole = event.wholeGpus || execution.moves;
   if (state.sharesGpus && !isWhole)
     execution.sharing = { repeat: event.repeat, sweep: event.sweep, leavesGpu: event.leavesGpu };
   if (state.takesTurns) execution.turn = newTurn(event.background === true, event.isJob);

@@ -30,11 +30,9 @@ export const BEFORE_THESE_OPTIONS: PartialConfig = {
   gpuMemory: 'reloaded',
   idleBufferHosts: 0,
   modelSizesFrom: 'options',
-  sharedLinks: false,
   oversizedShare: 0,
   scriptShare: 0,
   stayingShare: 0,
-  schedulerRevision: 1,
 };
 
 /** The complete configuration of a recorded run, which an earlier version may have written. */

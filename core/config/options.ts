@@ -142,14 +142,6 @@ export const OPTIONS = {
       source: 'code',
       meaning: "options of the policy's own, one by one with `--set policyOptions.NAME=VALUE`",
     },
-    schedulerRevision: {
-      default: 4,
-      min: 1,
-      max: 4,
-      source: 'code',
-      meaning:
-        'what an earlier release did differently by design, to repeat its runs with all later fixes; 1: 0.3.0, 2: 0.4.0, 3: 0.5.0',
-    },
     seed: {
       default: 1,
       max: 2_147_483_647,
@@ -585,11 +577,6 @@ export const OPTIONS = {
       unit: 'MB/s',
       source: 'code',
       meaning: 'large objects, written',
-    },
-    sharedLinks: {
-      default: true,
-      source: 'code',
-      meaning: 'replicas that move to one host read their state one after the other',
     },
     storeVariationPct: {
       default: 5,

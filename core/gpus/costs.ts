@@ -39,7 +39,7 @@ export function saveMs(state: State, proc: TrackedProcess): number {
  */
 export function untilSavedMs(state: State, proc: TrackedProcess, at: number, savers = 1): number {
   const { savingAt = -1 } = proc;
-  if (savingAt === -1 || !state.revision.tracksModels) return 0;
+  if (savingAt === -1) return 0;
   return Math.max(0, Math.round(savers * saveMs(state, proc) - Math.max(0, at - savingAt)));
 }
 
@@ -49,7 +49,7 @@ export function untilSavedMs(state: State, proc: TrackedProcess, at: number, sav
  */
 export function warmGpuMillis(state: State, { processes }: Host, runWeight = RUN_WEIGHT): number {
   const { config, now } = state;
-  if (processes.length === 0 || !state.revision.tracksModels) return 0;
+  if (processes.length === 0) return 0;
   const msPerMb = Math.round(WARM_SWAPS / config.parkGbPerS + WARM_SWAPS / config.unparkGbPerS);
   let gpus = 0;
   for (let at = 0; at < processes.length; at++) {

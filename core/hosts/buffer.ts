@@ -14,11 +14,11 @@ export function idleBufferHostsOf(config: Config): number {
 
 /** Whether the autoscaler would request another host as soon as an idle one gets a cell. */
 export function isBufferAtStake(state: State): boolean {
-  const { config, policy, totals, hostTypes, revision } = state;
+  const { config, policy, totals, hostTypes } = state;
   if (config.fixed || config.scaling !== 'predictive' || policy.hosts !== undefined) return false;
   const idleGpuMillis = totals.provisionedGpuMillis - totals.usedHostGpuMillis;
   const keptGpuMillis = idleBufferHostsOf(config) * hostTypes[0]!.gpus * 1000;
-  return revision.limitsBufferHosts && idleGpuMillis > 0 && idleGpuMillis <= keptGpuMillis;
+  return idleGpuMillis > 0 && idleGpuMillis <= keptGpuMillis;
 }
 
 export function hasBusyGpus(host: Host): boolean {

@@ -58,11 +58,7 @@ function awaitsSeveralHosts(state: State): boolean {
  */
 function maxUseful(state: State, hostGpuMillis: number): number {
   const { config, policy, totals } = state;
-  if (
-    policy.commit !== 'execution' ||
-    config.loadBufferHosts !== -1 ||
-    !state.revision.limitsBufferHosts
-  )
+  if (policy.commit !== 'execution' || config.loadBufferHosts !== -1)
     return Number.POSITIVE_INFINITY;
   return Math.ceil(Math.max(totals.demandedGpuMillis, load(state)) / hostGpuMillis);
 }

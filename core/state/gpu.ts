@@ -178,10 +178,3 @@ export interface Demand {
   /** the cell waits for this much even where idle neighbours that cannot give way have it */
   readonly minMb: number;
 }
-
-export type DemandRule = (
-  host: GpuOccupancy,
-  own: GpuProcess,
-  gpu: number,
-  claim: MemoryClaim,
-) => Demand;

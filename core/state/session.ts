@@ -31,13 +31,13 @@ export interface Avoided {
   until: number;
 }
 
-/** What only `revisions/peaks.ts` and plain sharing remember of a notebook. */
+/** What only plain sharing remembers of a notebook. */
 interface PeakRecord {
   /** the highest memory of its process on one GPU, with the CUDA context; 0 if unknown */
   peakMb: number;
   /** `peakMb` when the latest cell started */
   earlierPeakMb: number;
-  /** the number of further cells that get a whole GPU, because one ran out of memory */
+  /** the number of further cells for which the user looks for room, because one ran out of memory */
   roomyRuns: number;
 }
 

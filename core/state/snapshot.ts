@@ -1,22 +1,19 @@
 import { NbosError } from '../errors.ts';
 import type { PolicyState } from '../policies/policy.ts';
 import type { Container } from './container.ts';
-import { type Execution, isUnderWay, newExecution, type Sharing } from './execution.ts';
-import type { TrackedProcess } from './gpu.ts';
+import { type Execution, isUnderWay, newExecution } from './execution.ts';
 import type { Host } from './host.ts';
 import type { Marks } from './marks.ts';
 import type { Session } from './session.ts';
-import { newTurn, type Share, type TimeSlice, type Turn } from './share.ts';
+import type { Share } from './share.ts';
 import type { PoolEstimate, Scaling, State } from './state.ts';
 import type { Totals } from './totals.ts';
 
 /**
- * Version of the snapshot format; newer snapshots are refused. Version 3 added the processes that
- * keep GPU memory. Version 4 gave each process a state, and each GPU its memory. Version 5 added
- * the hosts' own descriptions. Version 6 replaced the reservations of fair sharing by nominations.
+ * Version of the snapshot format. Only this version can be restored: a journal with another one
+ * opens from its recorded decisions, which `record/journal-history.ts` reads.
  */
 export const SNAPSHOT_VERSION = 6;
-const OLDEST_VERSION = 2;
 
 /** The scheduler's whole state as plain JSON data, from which a scheduler can be restored. */
 export interface Snapshot {
@@ -89,10 +86,10 @@ export function takeSnapshot(state: State): Snapshot {
 
 /** Fills a new scheduler state from a snapshot, and rebuilds the host index and the wait queue. */
 export function restoreState(state: State, source: Snapshot): void {
-  if (!(source.version >= OLDEST_VERSION && source.version <= SNAPSHOT_VERSION)) {
+  if (source.version !== SNAPSHOT_VERSION) {
     throw new NbosError(
       'format-version',
-      `the snapshot has version ${source.version}, this build reads ${OLDEST_VERSION} to ${SNAPSHOT_VERSION}`,
+      `the snapshot has version ${source.version}, this build reads ${SNAPSHOT_VERSION}`,
       'Use the version that wrote it.',
     );
   }
@@ -103,11 +100,14 @@ export function restoreState(state: State, source: Snapshot): void {
       'Restore it under the policy that took it.',
     );
   }
+  if (state.takesTurns && source.turns === undefined) {
+    throw new NbosError(
+      'snapshot-invalid',
+      'the snapshot was taken while users did not take turns',
+      'Restore it under the options with which it was taken.',
+    );
+  }
   const copy = JSON.parse(JSON.stringify(source)) as Snapshot;
-  if (copy.version === 2) upgradeFrom2(copy);
-  if (copy.version <= 3) upgradeFrom3(copy);
-  if (copy.version <= 5) upgradeFrom5(copy);
-  if (state.takesTurns && copy.turns === undefined) beginTurns(copy);
   state.now = copy.now;
   Object.assign(state, copy.live);
   state.hosts.push(...copy.hosts);
@@ -153,88 +153,4 @@ export function restoreState(state: State, source: Snapshot): void {
     if (execution.nomination !== undefined) state.nominees.push(execution);
   }
   state.nominees.sort((a, b) => a.id - b.id);
-}
-
-/**
- * Adds the fields that a version 2 snapshot lacks, in place. Fields of `totals`, `marks` and
- * `scaling` that are not set here keep their initial values when the snapshot is restored.
- */
-function upgradeFrom2({ hosts, sessions, executions, totals }: Snapshot): void {
-  const used = hosts.filter(({ allocated }) => allocated.gpuMillis > 0);
-  totals.usedHostGpuMillis = used.reduce((sum, { spec }) => sum + spec.gpuMillis, 0);
-  for (const session of sessions)
-    if (session !== null)
-      Object.assign(session, { user: -1, lastGpuMillis: session.need.gpuMillis });
-  for (const host of hosts) Object.assign(host, { heldDevices: 0, keepers: [], turns: 0 });
-  for (const execution of executions.slots)
-    Object.assign(execution, { awaitedOwnCard: false, isOverLimit: false, idleMs: 0 });
-}
-
-/** A process as version 3 stored it in `Host.keepers`. */
-type Keeper = TrackedProcess & Record<'isKnown' | 'isParked' | 'isStuck' | 'hasEnded', boolean>;
-
-function upgradeFrom3({ hosts, executions }: Snapshot): void {
-  for (const execution of executions.slots) Object.assign(execution, { slowedMs: 0 });
-  for (const host of hosts as readonly (Host & { keepers?: Keeper[] })[]) {
-    Object.assign(host, { gpus: [], reviewAt: -1, processes: host.keepers!.map(processOfKeeper) });
-    delete host.keepers;
-  }
-}
-
-function processOfKeeper({
-  isKnown,
-  isParked,
-  isStuck,
-  hasEnded,
-  ...rest
-}: Keeper): TrackedProcess {
-  if (!isKnown) return { ...rest, state: hasEnded ? 'ended' : 'unbound' };
-  if (isParked) return { ...rest, state: 'parked' };
-  return { ...rest, state: isStuck ? 'stuck' : 'resident' };
-}
-
-/** An execution and its `turn` as version 5 stored them. */
-type FlatExecution = Execution &
-  Sharing & { mayShare?: boolean; deferredAt?: number; nextTry?: object; turn?: FlatTurn };
-type FlatTurn = Turn &
-  Omit<TimeSlice, 'since'> &
-  Record<'runsSince' | 'stoppedAt' | 'devices', number>;
-
-/** Drops the reservations of fair sharing, which held no plan. Waiting cells preempt again. */
-function upgradeFrom5(snapshot: Snapshot): void {
-  const { hosts, executions, turns } = snapshot;
-  for (const gpu of hosts.flatMap(({ gpus }) => gpus)) Reflect.deleteProperty(gpu, 'reservedFor');
-  const slots = (executions.slots as FlatExecution[]).map(groupedExecution);
-  Object.assign(executions, { slots });
-  if (turns !== undefined) dropReservedHosts(snapshot);
-}
-
-function dropReservedHosts(snapshot: Snapshot): void {
-  for (const host of snapshot.hosts) host.reservedFor = -1;
-  for (const { reserved } of snapshot.executions.slots) reserved.length = 0;
-  Object.assign(snapshot, { reservations: 0 });
-}
-
-/**
- * Adds the missing `turn` state to the cells of a snapshot in which users did not take turns.
- * Version 0.7.0 and earlier wrote such snapshots for every `queueOrder` other than `fair`.
- */
-function beginTurns(snapshot: Snapshot): void {
-  dropReservedHosts(snapshot);
-  for (const cell of snapshot.executions.slots) {
-    cell.turn ??= newTurn(false);
-    if (cell.state === 'running')
-      cell.turn.slice ??= { since: cell.executedAt, charged: 0, earlyUntil: -1, protectedUntil: 0 };
-  }
-}
-
-function groupedExecution(flat: FlatExecution): Execution {
-  const { mayShare, repeat, sweep, givingWay, deferredAt: _at, nextTry: _try, ...execution } = flat;
-  if (mayShare) execution.sharing = { repeat, sweep, ...(givingWay && { givingWay }) };
-  if (flat.turn === undefined) return execution;
-  const { runsSince, charged, earlyUntil, protectedUntil, stoppedAt, devices, ...turn } = flat.turn;
-  if (flat.state === 'running' || flat.state === 'suspending')
-    turn.slice = { since: runsSince, charged, earlyUntil, protectedUntil };
-  if (stoppedAt !== -1) turn.pause = { since: stoppedAt, devices };
-  return { ...execution, turn };
 }

@@ -13,7 +13,7 @@ import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
 import { type Marks, newMarks } from './marks.ts';
 import type { Placement } from './placement.ts';
-import type { Rules } from './rules.ts';
+import type { MemoryRules } from './rules.ts';
 import { RunIndex } from './run-index.ts';
 import type { Session } from './session.ts';
 import type { Share } from './share.ts';
@@ -70,12 +70,13 @@ export interface PoolEstimate {
 /**
  * The scheduler's whole state. Records are plain data; the index and queues are rebuilt from them.
  */
-export interface State extends Rules<State> {
+export interface State {
   readonly config: Config;
   readonly policy: Policy;
   readonly policyState: PolicyState;
   readonly policyOptions: PolicyOptions;
   readonly placement: Placement;
+  readonly memory: MemoryRules<State>;
   /** the configured types, and then those that hosts have described, which are never requested */
   hostTypes: readonly HostType[];
   bounds: HostBounds;
@@ -175,7 +176,7 @@ export function newState(
   config: Config,
   policy: Policy,
   placement: Placement,
-  { revision, memory }: Rules<State>,
+  memory: MemoryRules<State>,
   options: CoreOptions,
 ): State {
   const policyOptions = optionsOf(policy, config.policyOptions);
@@ -196,7 +197,6 @@ export function newState(
     policyState,
     policyOptions,
     placement,
-    revision,
     memory,
     hostTypes,
     bounds: hostBoundsOf(config),

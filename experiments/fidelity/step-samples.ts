@@ -226,8 +226,6 @@ class Collector {
         run.released = event;
         this.#executors.set(run.effect.session, run.effect.container);
         this.#leftAt.set(run.effect.container, event.at);
-        if (event.successor !== undefined)
-          this.#replied({ ...event, kind: 'execution-replied', stateCommitMs: 0, replyMs: 0 });
         break;
       }
       case 'memory-awaited':

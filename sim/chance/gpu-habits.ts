@@ -1,7 +1,5 @@
 import type { Config } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
-import { revisionOf } from '../../core/revisions/revisions.ts';
-import type { Revision } from '../../core/state/rules.ts';
 import { jobNames, type Trace } from '../../traces/native/trace.ts';
 import { STREAMS, type Stream, uniform } from './draws.ts';
 import { drawLoad } from './gpu-load.ts';
@@ -26,14 +24,13 @@ export function allowsSharing({ commit }: Policy, config: Config): boolean {
 /** Whether the trace has batch jobs without measurements, which get whole GPUs under `shared`. */
 export function needsWholeGpus(trace: Trace, config: Config): boolean {
   if (config.gpuSharing !== 'managed' || jobNames(trace) === undefined) return false;
-  return !revisionOf(config).measuresMemory || trace.sessions.gpuMemoryMb === undefined;
+  return trace.sessions.gpuMemoryMb === undefined;
 }
 
 /** How notebooks use a shared GPU: as the trace has measured, or else drawn. */
 export class GpuHabits {
   readonly #trace: Trace;
   readonly #config: Config;
-  readonly #revision: Revision;
   readonly #traits: SessionTraits;
   /** true if the trace's cells are batch jobs, each of which loads its whole model */
   #hasJobs: boolean | undefined;
@@ -41,7 +38,6 @@ export class GpuHabits {
   constructor(trace: Trace, config: Config, traits: SessionTraits) {
     this.#trace = trace;
     this.#config = config;
-    this.#revision = revisionOf(config);
     this.#traits = traits;
   }
 
@@ -58,14 +54,14 @@ export class GpuHabits {
     return percent <= 100 ? percent / 100 : undefined;
   }
 
-  /** Whether the trace gives the session's peak GPU memory, which 0.5.0 read as a model's size. */
+  /** Whether the trace gives the session's peak GPU memory. */
   hasRecordedPeak(session: number): boolean {
-    return this.#revision.measuresMemory && this.#traits.hasTracedSize(session);
+    return this.#traits.hasTracedSize(session);
   }
 
   /** The number of GPU cells over which the notebook's memory grows to its full size. */
   growthCells(session: number): number {
-    this.#hasJobs ??= this.#revision.measuresMemory && jobNames(this.#trace) !== undefined;
+    this.#hasJobs ??= jobNames(this.#trace) !== undefined;
     // A trace does not say which cell reached the peak, so any cell may have.
     const isWholeAtOnce =
       this.#hasJobs || this.runsScripts(session) || this.hasRecordedPeak(session);
@@ -74,7 +70,7 @@ export class GpuHabits {
 
   /** Whether an untested import or an autograd graph forbids moving the notebook by choice. */
   stays(session: number): boolean {
-    const isModelled = this.#config.gpuSharing === 'managed' && this.#revision.measuresMemory;
+    const isModelled = this.#config.gpuSharing === 'managed';
     return isModelled && this.#draw(STREAMS.stays, session) < this.#config.stayingShare;
   }
 

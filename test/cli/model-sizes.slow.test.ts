@@ -106,14 +106,14 @@ test('a trace that an earlier release imported has its median size, with a warni
   assert.match(await works(['plan', '--trace', old, ...SERVER, ...flags]), 'import it again');
 });
 
-test('a run that 0.4.0 made of a recorded log is still repeated', async () => {
+test('explain repeats a run of a recorded log whose run.json lacks modelSizesFrom', async () => {
   const path = recorded(14_000);
   const out = join(SCRATCH, 'run');
   await simulate({
     trace: withoutGpuMemory((await loadTrace(path)).trace),
     policy: 'fair',
     out,
-    config: { hosts: 2, gpusPerHost: 2, fixed: true, schedulerRevision: 2, ...modelsOf(5) },
+    config: { hosts: 2, gpusPerHost: 2, fixed: true, ...modelsOf(5) },
     provenance: {
       source: { trace: { path }, seed: 1, resample: false, policy: 'fair', policyHash: '' },
     },

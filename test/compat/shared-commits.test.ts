@@ -2,10 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { resolveConfig } from '../../core/config/config.ts';
-import { notebookos } from '../../core/policies/notebookos.ts';
-import { decidesAs, type JournalLine, type JournalStart } from '../../core/record/journal.ts';
-import { Core } from '../../core/scheduler.ts';
+import { historyOf, parseJournal } from '../../experiments/fidelity/journal.ts';
 import { parseEntry } from '../../live/log/entry-codec.ts';
 import { KernelLog } from '../../live/log/kernel-log.ts';
 import { PROJECT_ROOT } from '../skip.ts';
@@ -19,15 +16,14 @@ function linesOf(name: string): string[] {
   return readFileSync(path, 'utf8').trim().split('\n');
 }
 
-test('a journal of 0.3.0 with a shared commit replays with the same decisions', () => {
-  const lines = linesOf('journal.ndjson').map((line) => JSON.parse(line) as JournalLine);
-  const core = Core.create(resolveConfig((lines[0] as JournalStart).config), notebookos);
-  const events = lines.filter((line) => line.t === 'event');
-  assert.ok(events.some(({ event }) => 'successor' in event));
-  for (const line of events) {
-    assert.ok(decidesAs(line, core.step(line.event)), JSON.stringify(line));
-    core.check();
-  }
+test('historyOf reads every cell of a journal of 0.3.0 with a shared commit', async () => {
+  const [part] = await parseJournal(linesOf('journal.ndjson').join('\n'), 'the journal');
+  assert.ok(part!.events.some((event) => 'successor' in event));
+  const submitted = part!.events.filter(({ kind }) => kind === 'cell-submitted');
+  assert.equal(
+    historyOf(part!).cells.map(({ status }) => status),
+    submitted.map(() => 'completed'),
+  );
 });
 
 test('a Raft log of 0.3.0 with a shared commit starts and ends each cell once', () => {

@@ -6,6 +6,7 @@ import { REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { loadTrace, readExperiment, readReport } from '../../experiments/index.ts';
 import { codeVersion } from '../../experiments/matrix/code-version.ts';
 import { FolderStore } from '../../experiments/store/store.ts';
+import { isRemovedOption } from '../../traces/files/removed-options.ts';
 import { NATIVE_VERSION } from '../../traces/native/header.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { refuses, works } from '../cli/here.ts';
@@ -194,7 +195,7 @@ for (const [release, expected] of Object.entries(RELEASES)) {
     await nbos('simulate --trace trace --config every-option.json --out all', cwd);
     const { config } = jsonOf(cwd, 'all', 'run.json');
     for (const [name, value] of Object.entries(jsonOf(cwd, 'every-option.json')))
-      assert.equal(config[name], value, name);
+      assert.equal(config[name], isRemovedOption(name) ? undefined : value, name);
     await nbos('simulate --trace trace --config config.json --out some', cwd);
     assert.is(jsonOf(cwd, 'some', 'run.json').config.scaleInHoldMs, 300_000);
     const { policies, seeds, clusters } = readExperiment(join(cwd, 'experiment-file.json'));

@@ -48,7 +48,6 @@ function delaysS(notebooks: Notebook[], whole: number[], options: PartialConfig 
 test('a short cell gets the GPU that was freed for it, although its rank has fallen', () => {
   const day = [notebook('ann', 100, 3000), notebook('ann', 110, 3000), notebook('ann', 900, 5)];
   assert.ok(delaysS(day, [0, 1])[2]! < 10);
-  assert.ok(delaysS(day, [0, 1], { schedulerRevision: 3 })[2]! < 10);
 });
 
 test('trainings in their first cell, whose size no host has reported, do not overfill RAM', () => {

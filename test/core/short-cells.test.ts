@@ -1,6 +1,5 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { recordedConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
@@ -12,19 +11,9 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { type Answer, notebooks, runCells } from '../sim/run-cells.ts';
 
-// Each test also runs the rules of 0.3.0, which must keep their faults so that old journals replay.
-const OLD = { schedulerRevision: recordedConfig({}).schedulerRevision };
-
-function answers(
-  trace: Trace,
-  name: string,
-  cell: string,
-  options: PartialConfig,
-): [Answer, Answer] {
+function answerOf(trace: Trace, name: string, cell: string, options: PartialConfig): Answer {
   const policy = POLICIES[name]!;
-  const run = (more: PartialConfig) =>
-    runCells(trace, policy, configFor(policy, { fixed: true }, options, more)).get(cell)!;
-  return [run(OLD), run({})];
+  return runCells(trace, policy, configFor(policy, { fixed: true }, options)).get(cell)!;
 }
 
 async function measured(
@@ -32,10 +21,8 @@ async function measured(
   policy: string,
   column: string,
   config: PartialConfig,
-): Promise<[number, number]> {
-  const run = async (more: PartialConfig) =>
-    Number((await simulate({ trace, policy, config: { ...config, ...more } })).summary[column]);
-  return [await run(OLD), await run({})];
+): Promise<number> {
+  return Number((await simulate({ trace, policy, config })).summary[column]);
 }
 
 /** 80 busy notebooks of one GPU, which fit on 10 hosts, and some idle ones of 8 GPUs. */
@@ -70,8 +57,8 @@ for (const [idle, replicas, max] of [
 ] as const)
   test(`small cells leave the idle buffer host alone: ${replicas} replicas, ${idle} large notebooks`, async () => {
     const config = { ...SCENARIOS.cloud, replicas };
-    const [old, now] = await measured(steady(idle), 'notebookos', 'hosts_peak', config);
-    assert.ok(old > max && now <= max, `${old}, ${now}`);
+    const hosts = await measured(steady(idle), 'notebookos', 'hosts_peak', config);
+    assert.ok(hosts <= max, `${hosts} hosts`);
   });
 
 test('a cell waits for its GPU while its state is too fresh to be loaded elsewhere', () => {
@@ -85,13 +72,14 @@ test('a cell waits for its GPU while its state is too fresh to be loaded elsewhe
     [[90, 30, 1]],
     [[110, 60, 1]],
   );
-  const [old, now] = answers(trace, 'notebookos', 'a/1', {
+  const { delayMs } = answerOf(trace, 'notebookos', 'a/1', {
     hosts: 1,
     gpusPerHost: 2,
     parkedMb: 100_000,
     ...modelsOf(30),
   });
-  assert.ok(2 * now.delayMs < old.delayMs, `${old.delayMs}, ${now.delayMs}`);
+  // Moving to the free GPU would take 180 s.
+  assert.ok(delayMs < 90_000, `${delayMs} ms`);
 });
 
 test('a cell without GPUs passes a cell that has reserved the host', () => {
@@ -104,8 +92,8 @@ test('a cell without GPUs passes a cell that has reserved the host', () => {
       [700, 1, 0],
     ],
   );
-  const [old, now] = answers(trace, 'notebookos', 'c/1', { hosts: 1, gpusPerHost: 2 });
-  assert.ok(old.delayMs < 100 && now.delayMs < 100, `${old.delayMs}, ${now.delayMs}`);
+  const { delayMs } = answerOf(trace, 'notebookos', 'c/1', { hosts: 1, gpusPerHost: 2 });
+  assert.ok(delayMs < 100, `${delayMs} ms`);
 });
 
 test('a cell without GPUs stays with its model, although another host is better packed', () => {
@@ -118,18 +106,20 @@ test('a cell without GPUs stays with its model, although another host is better 
     ],
     [[120, 3_000, 1]],
   );
-  const [old, now] = answers(trace, 'ahead', 'a/2', { hosts: 3, ...modelsOf(5) });
-  assert.ok(old.steps['device_load']! > 5_000);
-  assert.is(now.steps['device_load'], 0);
+  const { steps } = answerOf(trace, 'ahead', 'a/2', { hosts: 3, ...modelsOf(5) });
+  assert.is(steps['device_load'], 0);
 });
 
 test('where hosts can be added, large models in use do not push each other off their GPUs', async () => {
   const trace = synthesize({ profile: 'class', sessions: 12, hours: 2, seed: 1 });
-  // From revision 3 on, saves also share a disk, which would hide the effect of the rule.
-  const config = { ...modelsOf(30), gpusPerHost: 2, schedulerRevision: 2 };
-  for (const policy of ['ahead', 'fair']) {
-    const [old, now] = await measured(trace, policy, 'daily_wait_minutes', config);
-    assert.ok(1.25 * now < old, `${policy}: ${old}, ${now}`);
+  // Without the rule, the waits are 41 and 37 minutes.
+  const config = { ...modelsOf(30), gpusPerHost: 2 };
+  for (const [policy, maxMinutes] of [
+    ['ahead', 4],
+    ['fair', 30],
+  ] as const) {
+    const minutes = await measured(trace, policy, 'daily_wait_minutes', config);
+    assert.ok(minutes < maxMinutes, `${policy}: ${minutes} minutes`);
   }
 });
 

@@ -1,8 +1,5 @@
-import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { recordedConfig } from '../../core/config/config.ts';
 import type { HostType } from '../../core/config/options.ts';
 import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
@@ -16,7 +13,6 @@ import { configFor } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';
 import las from '../policies/las.policy.ts';
 import { jobs, runCells } from '../sim/run-cells.ts';
-import { PROJECT_ROOT } from '../skip.ts';
 
 test('each container start after a suspension has a draw of its own', () => {
   const config = configFor(las, { hosts: 1, gpusPerHost: 2, fixed: true });
@@ -98,21 +94,6 @@ test('a session without a data set waits for no download', () => {
     assert.is(answers.get(`s${session}/0`)!.steps['state_read'], 0, `session ${session}`);
   }
   assert.ok(without > 5 && without < 30);
-});
-
-test('a snapshot that 9af94fa wrote is restored with sound state', () => {
-  const parts = join(PROJECT_ROOT, 'test/data/releases/9af94fa/recorded-parts');
-  const starts = readdirSync(parts)
-    .map((name) => JSON.parse(readFileSync(join(parts, name), 'utf8').split('\n')[0]!))
-    .filter(({ snapshot }) => snapshot !== undefined);
-  assert.ok(starts.length > 0);
-  for (const { snapshot, config } of starts) {
-    assert.is(snapshot.version, 2);
-    const core = Core.restore(snapshot, recordedConfig(config), notebookos);
-    core.check();
-    assert.is(core.state.keepsGpus, false);
-    assert.is(core.snapshot().sessions.length, snapshot.sessions.length);
-  }
 });
 
 test.run();

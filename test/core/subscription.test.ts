@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { MEASURED_RULES } from '../../core/allocation/need.ts';
 import { hostTypesOf } from '../../core/config/config.ts';
 import {
   currentSample,
@@ -11,7 +12,6 @@ import {
 } from '../../core/hosts/subscription.ts';
 import { PLACEMENTS } from '../../core/placements/index.ts';
 import { POLICIES } from '../../core/policies/index.ts';
-import { rulesOf } from '../../core/revisions/revisions.ts';
 import { type Host, newHost } from '../../core/state/host.ts';
 import { vector } from '../../core/state/resources.ts';
 import { newSession } from '../../core/state/session.ts';
@@ -25,7 +25,7 @@ const near = (a: number, b: number): boolean => Math.abs(a - b) <= 1e-12 * Math.
 function stateWith(options: Record<string, number>): State {
   const config = configFor(POLICIES['notebookos']!, options);
   const placement = PLACEMENTS[config.placement]!;
-  return newState(config, POLICIES['notebookos']!, placement, rulesOf(config), {});
+  return newState(config, POLICIES['notebookos']!, placement, MEASURED_RULES, {});
 }
 
 function hostOf(state: State, subscribed: readonly number[]): Host {

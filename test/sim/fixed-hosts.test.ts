@@ -21,8 +21,4 @@ test('notebooks that are open at the start spread over all fixed hosts', () => {
   assert.equal(notebooksByHost({ hostStartMeanMs: 300_000, hostStartSdMs: 30_000 }), [4, 4]);
 });
 
-test('runs of 0.4.0 repeat with hosts that boot one after another', () => {
-  assert.equal(notebooksByHost({ schedulerRevision: 2 }), [0, 8]);
-});
-
 test.run();

@@ -354,11 +354,9 @@ test('saves on one host share its disk, and a kernel writes only its newest stat
   assert.is(disk.doneAt(0), 20_000);
 });
 
-test('a batch job has its whole model at once, except in runs of 0.5.0', async () => {
+test('a batch job has its whole model at once', async () => {
   const trace = notebooks(2000, cells(100, 100), cells(150, 100));
-  const errors = async (schedulerRevision: number) =>
-    (await run(trace, 20, { growthCells: 3, schedulerRevision }, 'plain-sharing')).of('oom_errors');
-  assert.equal([await errors(4), await errors(3)], [1, 0]);
+  assert.is((await run(trace, 20, { growthCells: 3 }, 'plain-sharing')).of('oom_errors'), 1);
 });
 
 test('the overload warning counts loads only where cells share GPUs', async () => {

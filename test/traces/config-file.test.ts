@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -177,6 +178,17 @@ test('options that contradict each other are refused', () => {
     'deviceIds=false',
   );
   checkConfig(resolveConfig({ gpusPerHost: 64, deviceIds: false }));
+});
+
+test('readConfigFile leaves out removed options, with one warning that names them all', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-removed-'));
+  const path = join(folder, 'old.json');
+  writeFileSync(path, JSON.stringify({ hosts: 3, schedulerRevision: 2, sharedLinks: false }));
+  const warned = once(process, 'warning');
+  assert.equal(readConfigFile(path), { hosts: 3 });
+  rmSync(folder, { recursive: true });
+  const [{ message }] = await warned;
+  assert.is(message, `${path}: schedulerRevision, sharedLinks no longer exist, and are ignored`);
 });
 
 test.run();

@@ -6,7 +6,7 @@ import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { formOf, MEMBERS, schemaOf } from './config-schema.ts';
 import { parseJson, TOO_DEEP } from './json.ts';
-import { isRemovedOption } from './removed-options.ts';
+import { isRemovedOption, withoutRemovedOptionsAloud } from './removed-options.ts';
 
 /**
  * Definitions of configuration options, by name: the scheduler's and the simulator's options, and
@@ -80,7 +80,10 @@ function isViable(start: string): boolean {
   }
 }
 
-/** Validates an object of configuration options. `where` names the source in error messages. */
+/**
+ * Validates an object of configuration options. `where` names the source in messages. Options that
+ * an earlier release had are left out, with a warning.
+ */
 export function parseConfig(
   value: unknown,
   where: string,
@@ -89,7 +92,7 @@ export function parseConfig(
   if (typeof value !== 'object' || value === null || Array.isArray(value))
     throw new NbosError('config-bad-value', `${where}: expected an object of options`);
   const config: Record<string, unknown> = {};
-  for (const [key, given] of Object.entries(value)) {
+  for (const [key, given] of Object.entries(withoutRemovedOptionsAloud(where, value))) {
     config[key] = parseValue(key, optionNamed(key, where, table), given, where);
   }
   return config as PartialConfig;

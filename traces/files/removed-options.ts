@@ -14,7 +14,9 @@ const REMOVED_OPTIONS: ReadonlySet<string> = new Set([
   'patienceMostMs',
   'patienceShare',
   'rentsForStandbys',
+  'schedulerRevision',
   'sharedCommitMs',
+  'sharedLinks',
   'usesAllGpus',
 ]);
 
@@ -39,4 +41,17 @@ export function removedOptionsWarnings(where: string, removed: readonly string[]
   if (removed.length === 0) return [];
   const verbs = removed.length === 1 ? 'no longer exists, and is' : 'no longer exist, and are';
   return [`${where}: ${removed.join(', ')} ${verbs} ignored`];
+}
+
+const MAX_REMEMBERED_WARNINGS = 1_000;
+const warned = new Set<string>();
+
+/** Returns the stored options that still exist. Warns of the others, once for each `where`. */
+export function withoutRemovedOptionsAloud(where: string, stored: object): Record<string, unknown> {
+  const { options, removed } = withoutRemovedOptions<unknown>({ ...stored });
+  for (const warning of removedOptionsWarnings(where, removed)) {
+    if (!warned.has(warning)) process.emitWarning(warning, { code: 'config-removed-key' });
+    if (warned.size < MAX_REMEMBERED_WARNINGS) warned.add(warning);
+  }
+  return options;
 }

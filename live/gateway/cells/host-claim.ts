@@ -5,14 +5,14 @@ import type { State } from '../../../core/state/state.ts';
 
 /** A cell's claim on a shared GPU, with what the host must know of the scheduler. */
 export function claimForHost(
-  { policy, memory, takesTurns }: State,
+  { policy, takesTurns }: State,
   cell: Execution | undefined,
   kernels: { bySession(session: number): { readonly id: string } | undefined },
 ): MemoryClaim | undefined {
   if (cell?.claim === undefined) return undefined;
   const claim = {
     ...cell.claim,
-    ...(memory.asksForRoom && takesTurns && { mayQueue: true as const }),
+    ...(takesTurns && { mayQueue: true as const }),
   };
   if (policy === POLICIES[policy.name]) return claim;
   const givingWay = cell.sharing?.givingWay?.flatMap(

@@ -12,9 +12,8 @@ export function sharesGpu(
   request: JobRequest & Pick<JobRecord, 'labName'>,
   gpus: number,
 ): boolean {
-  const { sharesGpus, memory, hosts } = loop.core.state;
-  const mayShare = sharesGpus && memory.sharesJobs;
-  if (!mayShare || gpus === 0 || gpus > 1) return false;
+  const { sharesGpus, hosts } = loop.core.state;
+  if (!sharesGpus || gpus === 0 || gpus > 1) return false;
   // A terminal that shares may stay for weeks, which it must not do on a GPU that is lent whole.
   if (request.labName !== undefined)
     return hosts.some((host) => host.state === 'up' && host.gpus.some(isShareable));
