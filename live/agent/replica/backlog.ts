@@ -105,7 +105,7 @@ export class Backlog {
     const given = {
       ...(pinned.length > 0 && { pinned }),
       ...(losses?.texts.length && { others: losses.texts }),
-      ...(isAfterUndo && { accepted: 'pins' }),
+      ...(isAfterUndo && { accepted: 'pins', isAfterUndo }),
       ...(losses?.accepted && { accepted: losses.accepted }),
       ...(meta?.visits && { isPerCell: true }),
       ...(this.#exit !== '' && lostCells === '' && { exit: this.#exit.split(LAST_WORDS)[0] }),

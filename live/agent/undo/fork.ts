@@ -6,6 +6,7 @@ import {
   currentTarget,
   findTarget,
   gapsOf,
+  hiddenDifferences,
   lastCellIn,
   listText,
   loadedCondition,
@@ -35,6 +36,9 @@ export function forkedState(log: KernelLog, { at, force }: ForkSource): ForkedSt
   const notes = [
     ...problems,
     ...active.map(({ reason }) => `Only in the original: ${reason}.`),
+    ...hiddenDifferences(target.condition).map(
+      ({ reason }) => `May differ in the fork: ${reason}.`,
+    ),
     ...(at === undefined && log.running !== undefined
       ? [`Of the running cell [${log.count}], the fork has only what nbos.save() has saved.`]
       : []),

@@ -4,7 +4,7 @@ import type { Unit, Unreplicated } from '../../log/entries.ts';
 import type { PastState } from '../../log/history.ts';
 import type { Condition } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { firstLagging, graphHolders, lagOf, pinsOf } from '../../log/pins.ts';
+import { firstLagging, graphHolders, lagOf, type Pin, pinsOf } from '../../log/pins.ts';
 
 /** A state of a kernel's variables that an undo restores, or that a fork starts from. */
 export interface Target {
@@ -111,6 +111,11 @@ export function gapsOf(condition: Condition, spared: readonly string[] = []): st
       .filter(({ name }) => !spared.includes(name))
       .map(({ name, reason }) => `${name}: ${reason}`),
   ];
+}
+
+/** The caveats of a state that a process cannot find by itself once it has loaded that state. */
+export function hiddenDifferences(condition: Condition): Pin[] {
+  return pinsOf(condition).filter(({ kind }) => kind === 'state');
 }
 
 /**

@@ -5,7 +5,14 @@ import type { Condition, Origin } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import { graphHolders, lagOf } from '../../log/pins.ts';
 import type { UndoPlan } from './plan.ts';
-import { gapsOf, listText, sizeText, type Target, writtenFiles } from './target.ts';
+import {
+  gapsOf,
+  hiddenDifferences,
+  listText,
+  sizeText,
+  type Target,
+  writtenFiles,
+} from './target.ts';
 
 /** The texts that `%undo`, `%keep` and `%states` print under their cell. */
 
@@ -60,6 +67,10 @@ export function undoneText(
   const graphs = graphHolders(target.condition).filter(
     (name) => !graphHolders(delta).includes(name),
   );
+  // An id in an untouched variable is also wrong once its object has been loaded again.
+  const differences = hiddenDifferences(target.condition)
+    .filter(({ variable }) => replacesProcesses || (variable !== '' && restored.length > 0))
+    .map(({ reason }) => reason);
   const lag = lagOf(target.condition);
   const line = (what: string, all: readonly string[], separator?: string): string[] =>
     all.length === 0 ? [] : [`${what}: ${listText(all, separator)}.`];
@@ -73,6 +84,7 @@ export function undoneText(
     ...line('Lost', losses, '; '),
     ...line('Missing from that state', gaps, '; '),
     ...line('Without their autograd graph', graphs),
+    ...line('May differ from that state', differences, '; '),
     ...line(
       'Open again with their newer content (plain files write on from their old position)',
       writtenFiles(delta.units),

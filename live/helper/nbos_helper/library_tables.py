@@ -43,10 +43,15 @@ def fingerprint(dicts: tuple) -> int:
     return addresses(gc.get_referents(*dicts))
 
 
+def items_of(container: Any) -> tuple[int, list]:
+    """Its length, and its items unless it is data."""
+    return len(container), gc.get_referents(container) if len(container) <= MOST_ENTRIES else []
+
+
 class Table:
     """`address` is the module's name and the attributes that lead from there to the table."""
 
-    __slots__ = ('address', 'entries', 'at_import', 'by_imports', 'is_namespace', 'seen', 'sizes')
+    __slots__ = ('address', 'entries', 'at_import', 'by_imports', 'is_namespace', 'seen', 'held')
 
     def __init__(self, address: tuple, entries: dict, is_namespace: bool) -> None:
         self.address = address
@@ -56,9 +61,10 @@ class Table:
         self.by_imports: Mapping = NO_ENTRIES
         self.is_namespace = is_namespace
         self.seen: int | None = None
-        # The lengths of an untested library's containers at its import.
-        self.sizes = NO_ENTRIES if address[0].partition('.')[0] in TESTED else {
-            key: len(value) for key, value in self.at_import.items() if id(type(value)) in SIZED}
+        # What an untested library's containers held at its import.
+        self.held = NO_ENTRIES if address[0].partition('.')[0] in TESTED else {
+            key: items_of(value) for key, value in self.at_import.items()
+            if id(type(value)) in SIZED}
 
 
 class Group:

@@ -204,7 +204,8 @@ testWithPart(test, missingKernel, "Ctrl-C on a queued cell spares JupyterLab's c
   for (const cell of cells) assert.is((await cell.done)['status'], 'ok');
   client.close(true);
   await system.json(`/api/sessions/${session.id}`, { method: 'DELETE' });
-  assert.is(await works(['exec', 'server:a.ipynb', 'x']), '10\n', 'a closed notebook is reopened');
+  assert.match(await works(['exec', 'server:a.ipynb', '%undo shutdown-1']), 'Restored');
+  assert.is(await works(['exec', 'server:a.ipynb', 'x']), '10\n');
 });
 
 testWithPart(test, missingKernel, 'on a laptop, after nbos login, also with a fork', async () => {

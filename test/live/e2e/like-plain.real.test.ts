@@ -122,10 +122,14 @@ class Pair {
     this.mayStop = false;
     assert.match((await this.#ours("print('numbers' in dir())")).text, /^False/);
     this.#hasAsked = true;
-    await this.#clients[0].run(`%undo shutdown-${++this.#shutdowns}`).then(({ text, reply }) => {
-      assert.is(reply['status'], 'ok', String(reply['evalue']));
-      this.notes.push(text);
-    });
+    const undo = `%undo shutdown-${++this.#shutdowns}`;
+    let ran = await this.#clients[0].run(undo);
+    if (String(ran.reply['evalue']).includes(`To undo anyway: ${undo} --force`)) {
+      this.notes.push(String(ran.reply['evalue']));
+      ran = await this.#clients[0].run(`${undo} --force`);
+    }
+    assert.is(ran.reply['status'], 'ok', String(ran.reply['evalue']));
+    this.notes.push(...ran.text.split('\n').filter((line) => !/^(Restored|Open again)/.test(line)));
   }
 
   async restartSite(): Promise<void> {
@@ -149,7 +153,9 @@ class Pair {
     assert.is(made.status, 0, made.stderr);
     // The command itself names the values that `--force` leaves out.
     this.notes.push(
-      ...(`${made.stdout}${made.stderr}`.match(/Not saved, and so not in the fork.*/g) ?? []),
+      ...(`${made.stdout}${made.stderr}`.match(
+        /(Not saved, and so not|May differ) in the fork.*/g,
+      ) ?? []),
     );
     await this.close();
     this.#hasAsked = true;
@@ -294,7 +300,7 @@ function filesIn(folder: string): Record<string, string> {
 }
 
 async function perform(
-  { workspace, clock, neighbour }: Site,
+  { system, workspace, clock, neighbour }: Site,
   pair: Pair,
   folders: readonly string[],
   step: Step,
@@ -302,7 +308,7 @@ async function perform(
   const pid = 'mustEnd' in step ? await pair.pid() : undefined;
   if (step.is === 'cell') await pair.cell(step.code);
   else if (step.is === 'change') for (const folder of folders) step.make(folder);
-  else if (step.is === 'hibernate') await pair.hibernate(false);
+  else if (step.is === 'hibernate') await pair.hibernate(step.mustEnd === true);
   else if (step.is === 'crash') await pair.crash();
   else if (step.is === 'reopen') await pair.reopen();
   else if (step.is === 'restart the site') await pair.restartSite();
@@ -319,7 +325,9 @@ async function perform(
   } else await pair.compare(false);
   pair.mayStop ||=
     neighbour !== undefined || ['change', 'crash', 'restart the site'].includes(step.is);
-  if (pid !== undefined) assert.is.not(await pair.pid(), pid, `${step.name} ends the process`);
+  const isTied = step.is === 'move' && (await system.kernel(pair.id)).pinned.length > 0;
+  if (pid !== undefined && !isTied)
+    assert.is.not(await pair.pid(), pid, `${step.name} ends the process`);
   assert.equal(filesIn(folders[0]!), filesIn(folders[1]!), `the files after ${step.name}`);
 }
 

@@ -61,10 +61,9 @@ _hidden = [0]
 def set_depth(depth): _hidden[0] = depth
 def depth(): return _hidden[0]
 `;
-const STORE = `import functools, graphs, io, logging, queue, socket, sqlite3, threading
+const STORE = `import functools, graphs, io, logging, queue, sqlite3, threading
 graph, jobs, text = graphs.Graph(), queue.Queue(), io.StringIO()
-log, lock, client = logging.getLogger('store'), threading.Lock(), graphs.Graph()
-client.link = socket.socket()
+log, lock = logging.getLogger('store'), threading.Lock()
 db = sqlite3.connect(':memory:', isolation_level=None)
 db.execute('create table rows (value)')
 def make_counter(total=0):
@@ -78,6 +77,12 @@ def recent(*items, seen=[]):
     seen += items
     return seen
 split = functools.cache(lambda: tuple(recent()))
+`;
+
+/** Its import makes an object that cannot be saved. */
+const REMOTE = `import graphs, socket
+client = graphs.Graph()
+client.link = socket.socket()
 `;
 
 export const FIRST_CELL = `import logging, numpy, sys, tempfile
@@ -104,7 +109,7 @@ export const PROBES: readonly Probe[] = [
   { code: 'store.graph.nodes, store.jobs.queue, store.text.getvalue()' },
   { code: 'store.add(), store.recent(), store.db.execute("select * from rows").fetchall()' },
   { code: 'graphs.depth()', cause: /not repeated: .*graphs\.set_depth/ },
-  { code: 'store.client.nodes', cause: /has made `store\.client` anew/ },
+  { code: 'remote.client.nodes', cause: /has made `remote\.client` anew/ },
   { code: 'table.sum(), table.size, len(rows), rows[-1:]' },
   ...[
     'net.weights',
@@ -123,8 +128,8 @@ export const PROBES: readonly Probe[] = [
   },
   { code: 'split and split == store.split()', cause: /lost their cached results/ },
   { code: '[id(each) in frozen for each in layers]', cause: /frozen: it has the id/ },
-  { code: 'batches and batches.gi_frame.f_locals.get("n")', cause: /batches/ },
-  { code: 'scratch and os.path.isdir(scratch.name)', cause: /scratch/ },
+  { code: 'batches and batches.gi_frame.f_locals.get("n")', cause: /batches: generator/ },
+  { code: 'scratch and os.path.isdir(scratch.name)', cause: /scratch: temporary/ },
   { code: 'tracker and tracker.SEEN', cause: /`import tracking`/ },
   { code: 'tokens.tolist()', cause: /tokens\.bin|`tokens`/ },
   { code: 'lines.tell()', cause: /lines\.txt|`lines`/ },
@@ -162,6 +167,7 @@ export function writeFiles(folder: string): void {
   write(folder, 'tracking.py', TRACKING);
   write(folder, 'lib/site-packages/graphs.py', GRAPHS);
   write(folder, 'store.py', STORE);
+  write(folder, 'remote.py', REMOTE);
   write(folder, 'tokens.bin', 'a'.repeat(40));
   write(folder, 'lines.txt', 'line\n'.repeat(STEPS));
   mkdirSync(join(folder, 'runs'));
@@ -198,7 +204,7 @@ function callsWith(n: number): string[] {
     `store.jobs.put(${n}); store.text.write('${n}')`,
     `store.db.execute('insert into rows values (${n})')`,
     `store.add(${n}); store.recent(${n})`,
-    `store.client.nodes[${n}] = 1`,
+    `import remote; remote.client.nodes[${n}] = 1`,
   ];
 }
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 import dis
 import enum
 import gc
+import operator
 import sys
 import types
 from importlib.machinery import EXTENSION_SUFFIXES
 from typing import Any
 
-from ..library_tables import LIBRARIES, SIZED, Table, namespace_of
+from ..library_tables import LIBRARIES, SIZED, Table, items_of, namespace_of
 from ..naming import full_name, module_names
 from ..wire import Absent
 from .libraries import Changes
@@ -71,10 +72,15 @@ def unsaved_entry(table: Table) -> object:
         if key in saved or str(key)[:2] == '__' or issubclass(type(value), types.ModuleType):
             continue
         is_rebound = table.by_imports.get(key, table.at_import.get(key, Absent)) is not value
-        is_resized = key in table.sizes and not is_rebound and table.sizes[key] != len(value)
-        if is_rebound or is_resized or can_hide_state(value, table.address[0]):
+        is_altered = key in table.held and not is_rebound and differs(table.held[key], value)
+        if is_rebound or is_altered or can_hide_state(value, table.address[0]):
             return key
     return next((key for key in table.at_import if key not in entries), None)
+
+
+def differs(before: tuple[int, list], container: Any) -> bool:
+    length, items = items_of(container)
+    return length != before[0] or any(map(operator.is_not, items, before[1]))
 
 
 def can_hide_state(value: Any, module: str) -> bool:

@@ -31,12 +31,14 @@ def is_users_cell(request: dict, cell: dict) -> bool:
 def take_differences(given: dict) -> list[str]:
     """The sentences for an error, or none if the cell may run. Notes then report what differs."""
     keep_untold()
-    if Losses.accepted != 'all':
-        with noting('the saved state could not be compared with this process'):
+    with noting('the saved state could not be compared with this process'):
+        if Losses.accepted != 'all':
             add(Unrepeated.take_notes(), Cause(was_pinned=True))
             add(take_change_notes(), Cause(was_pinned='changed' in Losses.kinds))
-            is_foreseen = not Losses.kinds.isdisjoint(('import', 'unverified'))
-            add(take_unloaded_notes(), Cause(is_foreseen, is_lasting=True))
+        # An undo refuses to leave variables unloaded, unless the user insists.
+        is_foreseen = bool(given.get('isAfterUndo') or Losses.kinds & {'import', 'unverified'})
+        add(take_unloaded_notes(), Cause(is_foreseen, is_lasting=True))
+    if Losses.accepted != 'all':
         REGISTRY.newly_loaded.clear()
     sentences = list(Losses.untold)
     stops = any(is_news(text, Cause(*cause), given) for text, cause in Losses.untold.items())
