@@ -53,7 +53,8 @@ async function withSite(release: string, use: (site: Site) => Promise<void>) {
 
 function upWords({ folder }: Site) {
   const place = ['--port', '0', '--workspace', join(folder, 'workspace')];
-  return ['up', ...place, '--trust-users', '--set', 'forgetAfterDays=0', ...LONG_HOST_TIMEOUT];
+  const timeless = ['--set', 'forgetAfterDays=0', '--set', 'keepDeletedDays=36500'];
+  return ['up', ...place, '--trust-users', ...timeless, ...LONG_HOST_TIMEOUT];
 }
 
 function get({ system, token }: Site, path: string) {
@@ -63,9 +64,24 @@ function get({ system, token }: Site, path: string) {
 async function assertVariables({ system }: Site, token: string, kernel: string, note = '') {
   const open = () => NotebookClient.open(system.url, token, kernel);
   const client = await system.untilAvailable(`kernel ${kernel} is known`, open);
-  const { text, reply } = await client.run(CHECK);
+  let { text, reply } = await client.run(CHECK);
+  if (reply['ename'] === 'StateChanged') {
+    // The site was recorded in another directory. Nothing else may differ.
+    const causes = String(reply['evalue']).match(/^- [^,]*/gm);
+    assert.equal(causes, ['- this process could not start in its directory'], text);
+    const again = await client.run(CHECK);
+    text = text.slice(0, text.indexOf('StateChanged')) + again.text;
+    reply = again.reply;
+  }
   client.close(true);
   assert.match(text, new RegExp(`^${note}whole\n$`), text + JSON.stringify(reply));
+}
+
+/** A closed notebook is found by its path, and the site was recorded in another directory. */
+function listInNewFolder({ folder }: Site): void {
+  const list = join(folder, 'data', 'gateway', 'stored-kernels.json');
+  const text = readFileSync(list, 'utf8');
+  writeFileSync(list, text.replace(/(?<="cwd":")[^"]*(?=\/workspace)/g, folder));
 }
 
 /** Checks that a notebook which was shut down starts empty, and can get its variables back. */
@@ -78,7 +94,8 @@ async function assertClosedNotebook(site: Site, path: string) {
   });
   const client = await system.client(kernel.id);
   assert.is((await client.run(CHECK)).reply['ename'], 'NameError');
-  assert.is((await client.run('%undo shutdown-1')).reply['status'], 'ok');
+  const { reply } = await client.run('%undo shutdown-1');
+  assert.is(reply['status'], 'ok', String(reply['evalue']));
   await assertVariables(site, system.token, kernel.id);
 }
 
@@ -151,6 +168,7 @@ for (const release of readdirSync(RELEASES).filter((each) =>
   testWithPart(test, missingKernel, `the data directory of ${release} opens whole`, () =>
     withSite(release, async (site) => {
       const { system, kernels, token } = site;
+      if (site.closed !== undefined) listInNewFolder(site);
       await system.start(upWords(site));
       await assertVariables(site, system.token, kernels.admin);
       await assertVariables(site, token, kernels.ann);

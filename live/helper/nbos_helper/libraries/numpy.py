@@ -71,7 +71,7 @@ class NumpyOptions:
 
         # Formatters go back to none otherwise.
         formatter = numpy.get_printoptions()['formatter']
-        numpy.set_printoptions(**value[0], formatter=formatter)
+        numpy.set_printoptions(**{**value[0], 'formatter': formatter})
         numpy.seterr(**value[1])
 
 
