@@ -155,6 +155,20 @@ test('a file is read, and its faults name file and key', () => {
     assert.ok(message.startsWith(`file-corrupt ${path}: not JSON:`), message);
     assert.match(message, 'line 2, column 10');
   });
+  for (const [text, place] of [
+    ['{"hosts": 12,}', 'line 1, column 14'],
+    ['{\r\n // ours\r\n}', 'line 2, column 2'],
+    ["{'hosts': 12}", 'line 1, column 2'],
+    ['', 'it ends too early'],
+    ['['.repeat(100_000), 'levels deep'],
+  ] as const)
+    fileWith(text, (path) =>
+      assert.match(
+        fault(() => readConfigFile(path)),
+        place,
+      ),
+    );
+  fileWith('\ufeff{"hosts": 12}', (path) => assert.equal(readConfigFile(path), { hosts: 12 }));
   fileWith('{"hosts": 12', (path) =>
     assert.match(
       fault(() => readConfigFile(path)),

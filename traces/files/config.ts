@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { type JSONVisitor, visit } from 'jsonc-parser';
 import type { z } from 'zod';
 import type { Option } from '../../core/config/option.ts';
 import { OPTIONS, type PartialConfig } from '../../core/config/options.ts';
@@ -28,7 +29,8 @@ export function readConfigFile(path: string, table: OptionTable = OPTIONS): Part
 export function readJson(path: string): unknown {
   let text: string;
   try {
-    text = readFileSync(path, 'utf8');
+    // TextDecoder drops the byte-order mark that Windows' editors write.
+    text = new TextDecoder().decode(readFileSync(path));
   } catch (error) {
     const why = UNREADABLE[(error as NodeJS.ErrnoException).code ?? ''] ?? String(error);
     throw new NbosError('file-not-found', `${path}: ${why}`, 'Name a JSON file.');
@@ -48,36 +50,22 @@ const UNREADABLE: Readonly<Record<string, string>> = {
   EACCES: 'it may not be read',
 };
 
+/** Says where `text` stops being JSON. The errors of `JSON.parse` do not always give a position. */
 function jsonFault(text: string): string {
-  const offset = viableLength(text);
-  const before = text.slice(0, offset).split('\n');
-  const place = `line ${before.length}, column ${before.at(-1)!.length + 1}`;
-  return offset >= text.trimEnd().length ? 'it ends too early' : `unexpected text at ${place}`;
-}
-
-/**
- * Length of the longest valid JSON prefix of `text`. Parse errors do not always give a position.
- */
-function viableLength(text: string): number {
-  let viable = 0;
-  let broken = text.length + 1;
-  while (broken - viable > 1) {
-    const middle = (viable + broken) >> 1;
-    if (isViable(text.slice(0, middle).replace(/[\w.+-]+$/, ''))) viable = middle;
-    else broken = middle;
-  }
-  return viable;
-}
-
-function isViable(start: string): boolean {
+  let fault: string | undefined;
+  const onError: JSONVisitor['onError'] = (_error, offset, _length, line, column) => {
+    fault ??=
+      offset >= text.trimEnd().length
+        ? 'it ends too early'
+        : `unexpected text at line ${line + 1}, column ${column + 1}`;
+  };
   try {
-    JSON.parse(start);
-    return true;
-  } catch (error) {
-    const position = /at position (\d+)/.exec((error as Error).message)?.[1];
-    if (position !== undefined) return Number(position) >= start.length;
-    return (error as Error).message.includes('end of JSON input');
+    visit(text, { onError }, { disallowComments: true });
+  } catch {
+    // The library recurses into each list, and has overflowed the stack.
+    fault ??= TOO_DEEP;
   }
+  return fault ?? 'unexpected text';
 }
 
 /**
