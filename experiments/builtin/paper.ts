@@ -4,9 +4,11 @@ import { type Figure, gpuHoursFigure, moneyFigure } from '../figures/index.ts';
 import type { Matrix, OptionSet } from '../matrix/matrix.ts';
 import {
   comparisonsOf,
+  type Group,
   groupsOf,
   type Intervals,
   measureGroup,
+  type Partner,
   partnerFinder,
 } from '../report/comparison.ts';
 import { intervalTable } from '../report/conclude.ts';
@@ -29,6 +31,7 @@ import {
 } from './workloads.ts';
 
 const EXCERPT = 'excerpt';
+const OPENING = 'opening';
 const SEASON = 'season';
 /**
  * Number of hosts for simulating the three-month trace: enough for the `reservation` policy's peak
@@ -37,6 +40,9 @@ const SEASON = 'season';
 const SEASON_HOSTS = 240;
 const SEEDS = 20;
 const CUT_SEEDS = 3;
+const SAVED = measureNamed('saved_gpu_hours');
+/** The GPU-hours that the paper's policies save in 17.5 hours. */
+const PAPER_SAVED = { notebookos: 1187.66, lcp: 1662.53 };
 /** A figure matches the paper's if it differs by at most this share of it. */
 const MAX_DEVIATION = 0.05;
 /** The paper calls its added delay close to none, which we take to mean under a second. */
@@ -88,6 +94,16 @@ export function paperStudy(options: StudyOptions = {}): Study {
     },
     { ...cutMatrix(options, Math.min(CUT_SEEDS, seeds)), ...shared },
   ];
+  // Only a trace's first window begins with an empty cluster, and cuts no session at its start.
+  if (options.trace !== undefined)
+    matrices.push({
+      ...matrices[0]!,
+      name: OPENING,
+      traces: [excerpt(options, { fromHours: 0 })],
+      policies: policies('reservation', 'notebookos', 'lcp'),
+      resample: false,
+      cells: 'none',
+    });
   return {
     name: 'paper',
     title: 'The figures of the paper beside ours',
@@ -131,6 +147,8 @@ interface Claim {
   readonly part: string;
   readonly policy: string;
   readonly measure: Measure;
+  /** the policy by whose value, with the same seed, the measure is divided */
+  readonly dividedBy?: string;
   /** the value that the paper reports, in the unit of `measure`; undefined if it reports none */
   readonly paper: number | undefined;
   /** the qualifier with which the paper states the number */
@@ -149,11 +167,14 @@ const SLOWER: Measure = {
   of: (run, baseline) => summaryValue(run, 'delay_p50_ms') - summaryValue(baseline, 'delay_p50_ms'),
 };
 
+/** A policy's saving against reservation, as a multiple of another policy's saving. */
+const SAVING_RATIO: Measure = { ...SAVED, name: 'saving_multiple', label: 'ratio of two savings' };
+
 const CLAIMS: readonly Claim[] = [
   claim('Executions that got GPUs immediately', 'notebookos', 'immediate_share', 0.896),
   claim('Executions that reused the executor', 'notebookos', 'reuse_share', 0.8945),
-  claim('GPU-hours saved in 17.5 h, notebookos', 'notebookos', 'saved_gpu_hours', 1187.66),
-  claim('GPU-hours saved in 17.5 h, lcp', 'lcp', 'saved_gpu_hours', 1662.53),
+  ...savingClaims(EXCERPT, '17.5 h'),
+  ...savingClaims(OPENING, 'the first 17.5 h'),
   costClaim("Provider's cost below reservation's, 17.5 h", EXCERPT),
   costClaim("Provider's cost below reservation's, season", SEASON),
   claim('Median delay above that of reservation', 'notebookos', SLOWER, 0, 'close to'),
@@ -171,6 +192,19 @@ function claim(
 ): Claim {
   const what = typeof measure === 'string' ? measureNamed(measure) : measure;
   return { figure, part: EXCERPT, policy, measure: what, paper, about };
+}
+
+function savingClaims(part: string, period: string): Claim[] {
+  const { notebookos, lcp } = PAPER_SAVED;
+  const ratio = Number((lcp / notebookos).toFixed(2));
+  return [
+    claim(`GPU-hours saved in ${period}, notebookos`, 'notebookos', SAVED, notebookos),
+    claim(`GPU-hours saved in ${period}, lcp`, 'lcp', SAVED, lcp),
+    {
+      ...claim(`Saving of lcp / notebookos in ${period}`, 'lcp', SAVING_RATIO, ratio),
+      dividedBy: 'notebookos',
+    },
+  ].map((each) => ({ ...each, part }));
 }
 
 function costClaim(figure: string, part: string): Claim {
@@ -191,10 +225,21 @@ function measuredClaims(rows: readonly ResultRow[]): MeasuredClaim[] {
   const partner = partnerFinder(rows);
   const groups = groupsOf(rows);
   return CLAIMS.flatMap((each) => {
-    const group = groups.find(({ part, policy }) => part === each.part && policy === each.policy);
+    const [group, divisor] = [each.policy, each.dividedBy].map((name) =>
+      groups.find(({ part, policy }) => part === each.part && policy === name),
+    );
     if (group === undefined) return [];
-    return [{ claim: each, intervals: measureGroup(group, each.measure, partner) }];
+    const measure = divisor ? quotientOf(each.measure, divisor, partner) : each.measure;
+    return [{ claim: each, intervals: measureGroup(group, measure, partner) }];
   });
+}
+
+/** Divides a run's value by that of the run of `divisor` which has the same baseline. */
+function quotientOf(measure: Measure, divisor: Group, partner: Partner): Measure {
+  const divisors = new Map(
+    divisor.rows.map((row) => [partner(row), measure.of(row.summary, partner(row))]),
+  );
+  return { ...measure, of: (run, baseline) => measure.of(run, baseline) / divisors.get(baseline)! };
 }
 
 /** Says which of the paper's figures we reproduce, and which we do not. */
