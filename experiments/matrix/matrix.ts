@@ -7,7 +7,12 @@ import { IDEAL } from '../../sim/chance/ideal.ts';
 import { SCENARIOS, withSizesAsGiven } from '../../sim/scenarios.ts';
 import { parseConfig, readJson } from '../../traces/files/config.ts';
 import { MAX_RUNS } from './limits.ts';
-import { type ExperimentShape, parseExperimentShape, parseScenario } from './schema.ts';
+import {
+  type ExperimentShape,
+  type ListedTrace,
+  parseExperimentShape,
+  parseScenario,
+} from './schema.ts';
 import type { TraceSpec } from './trace-source.ts';
 
 /**
@@ -101,10 +106,7 @@ export function parseExperiment(value: unknown, where: string, base: string): Ma
       : shape.seeds;
   const matrix: Matrix = {
     name: shape.name,
-    traces: distinct(
-      shape.traces.map((spec, i) => ({ label: spec.label ?? traceLabel(spec, i), spec })),
-      `${where}: traces`,
-    ),
+    traces: distinct(shape.traces.flatMap(traceEntries), `${where}: traces`),
     policies: distinct(
       shape.policies.map((entry, i) => policyEntry(entry, `${where}: policies[${i}]`)),
       `${where}: policies`,
@@ -239,6 +241,20 @@ export function describe(set: Readonly<Record<string, unknown>>): string {
   return Object.entries(set)
     .map(([key, value]) => `${key}=${typeof value === 'object' ? JSON.stringify(value) : value}`)
     .join(' ');
+}
+
+function traceEntries({ spec, arrivalRates }: ListedTrace, index: number): TraceEntry[] {
+  const label = spec.label ?? traceLabel(spec, index);
+  if (arrivalRates.length === 0) return [{ label, spec }];
+  return arrivalRates.map((arrivalRate) => ({
+    label: `${label} ${describe({ arrivalRate })}`,
+    spec: { ...spec, arrivalRate },
+  }));
+}
+
+/** The label that a trace shares with its copies at other arrival rates. */
+export function labelWithoutRate({ label, spec: { arrivalRate } }: TraceEntry): string {
+  return label.replace(` ${describe({ arrivalRate })}`, '');
 }
 
 function traceLabel(spec: TraceSpec, index: number): string {

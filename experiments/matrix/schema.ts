@@ -32,6 +32,10 @@ const hours = z.preprocess(
   z.number('expected hours, or a duration such as "17.5h"').positive('expected more than 0'),
 );
 
+const { min: MIN_RATE, max: MAX_RATE } = IMPORT_OPTIONS.arrivalRate;
+const RATES = `expected a factor from ${MIN_RATE} to ${MAX_RATE}, or a list of them`;
+const rate = z.number(RATES).min(MIN_RATE, RATES).max(MAX_RATE, RATES);
+
 const IMPORT = z.strictObject(
   Object.fromEntries(
     Object.entries(IMPORT_OPTIONS).map(([name, option]: [string, ImportOption]) => {
@@ -68,6 +72,8 @@ const changes = {
   windowSeed: seed.optional(),
   /** factor by which to multiply the pauses between a session's cells */
   gapScale: positive.optional(),
+  /** factor by which sessions arrive faster; a list stands for one trace for each factor */
+  arrivalRate: z.union([rate, z.array(rate).min(1, RATES)], { error: RATES }).optional(),
 };
 
 const FILE_TRACE = z.strictObject({
@@ -116,8 +122,15 @@ const EXPERIMENT = z.strictObject({
     .default('first-seed'),
 });
 
+/** An entry of an experiment file's `traces`, which may stand for several arrival rates. */
+export interface ListedTrace {
+  readonly spec: TraceSpec & { readonly label?: string };
+  /** empty if the entry has no `arrivalRate` */
+  readonly arrivalRates: readonly number[];
+}
+
 export type ExperimentShape = Omit<z.infer<typeof EXPERIMENT>, 'traces'> & {
-  readonly traces: readonly (TraceSpec & { readonly label?: string })[];
+  readonly traces: readonly ListedTrace[];
 };
 
 /**
@@ -126,7 +139,10 @@ export type ExperimentShape = Omit<z.infer<typeof EXPERIMENT>, 'traces'> & {
  */
 export function parseExperimentShape(value: unknown, where: string, base: string): ExperimentShape {
   const shape = check(EXPERIMENT, value, where);
-  const traces = shape.traces.map((trace, i) => traceSpec(trace, `${where}: traces[${i}]`, base));
+  const traces = shape.traces.map((trace, i): ListedTrace => {
+    const { arrivalRate = [], ...spec } = traceSpec(trace, `${where}: traces[${i}]`, base);
+    return { spec: spec as ListedTrace['spec'], arrivalRates: [arrivalRate].flat() };
+  });
   const policies = shape.policies.map((entry) => {
     if (typeof entry === 'string') return placed(entry, base);
     return { ...entry, policy: placed(String(entry['policy']), base) };
@@ -134,7 +150,7 @@ export function parseExperimentShape(value: unknown, where: string, base: string
   const seeds = shape.seeds;
   if (Array.isArray(seeds) && new Set(seeds).size < seeds.length)
     throw new NbosError('experiment-invalid', `${where}: seeds: one is listed twice`);
-  return { ...shape, policies, traces: traces as ExperimentShape['traces'] };
+  return { ...shape, policies, traces };
 }
 
 /** Validates the member `scenario` of a set of options. */
@@ -142,7 +158,11 @@ export function parseScenario(value: unknown, where: string): ScenarioName | und
   return check(SCENARIO, value, `${where}: scenario`);
 }
 
-function traceSpec(trace: unknown, where: string, base: string): object {
+function traceSpec(
+  trace: unknown,
+  where: string,
+  base: string,
+): z.infer<typeof FILE_TRACE | typeof SYNTHETIC_TRACE | typeof DEMO_TRACE> {
   const has = (key: string) => typeof trace === 'object' && trace !== null && key in trace;
   if (has('synthesize')) return check(SYNTHETIC_TRACE, trace, where);
   if (has('demo')) return check(DEMO_TRACE, trace, where);

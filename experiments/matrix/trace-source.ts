@@ -10,6 +10,7 @@ import {
   padSessions,
   resample,
   sample,
+  scaleArrivals,
   scaleGaps,
   splitSessions,
 } from '../../traces/native/sample.ts';
@@ -26,6 +27,8 @@ export interface TraceChanges {
   readonly splitOnGpuChange?: boolean | undefined;
   readonly endPadMin?: number | undefined;
   readonly gapScale?: number | undefined;
+  /** factor by which sessions arrive faster; their run times and pauses stay */
+  readonly arrivalRate?: number | undefined;
   readonly windowHours?: number | undefined;
   /** hours into the trace at which the window starts; random by default */
   readonly fromHours?: number | undefined;
@@ -196,7 +199,7 @@ async function source(spec: TraceSpec, seed: number | undefined): Promise<Trace>
 }
 
 function changed(trace: Trace, spec: TraceSpec): Trace {
-  const { splitGapHours, splitOnGpuChange, endPadMin = 0, gapScale } = spec;
+  const { splitGapHours, splitOnGpuChange, endPadMin = 0, gapScale, arrivalRate = 1 } = spec;
   // Pad first: splitting pads the ends that it creates, and those must not be padded twice.
   let result = endPadMin > 0 ? padSessions(trace, endPadMin * 60_000) : trace;
   if (splitGapHours !== undefined || splitOnGpuChange) {
@@ -206,7 +209,8 @@ function changed(trace: Trace, spec: TraceSpec): Trace {
       endPadMs: endPadMin * 60_000,
     });
   }
-  return gapScale === undefined ? result : scaleGaps(result, gapScale);
+  if (gapScale !== undefined) result = scaleGaps(result, gapScale);
+  return scaleArrivals(result, arrivalRate);
 }
 
 /** By path: the checksum of a trace file, and the file's `stampOf` when it was read. */

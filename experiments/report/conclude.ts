@@ -12,6 +12,7 @@ import {
   partnerFinder,
 } from './comparison.ts';
 import type { Findings, Table } from './findings.ts';
+import { loadFigures } from './load-curves.ts';
 import {
   differingOptions,
   notesOf,
@@ -40,7 +41,7 @@ export async function comparePolicies(rows: readonly ResultRow[]): Promise<Findi
     overviewOf(isFixed ? withoutSales(each) : each, settingOf(each, comparisons)),
   );
   const options = differingOptions(firstSetting(rows));
-  const figures: Figure[] = [];
+  const figures: Figure[] = loadFigures(rows);
   if (comparisons.length > 1 && comparisons.length <= MAX_GROUPS_IN_BARS)
     figures.push(settingBars(rows, comparisons));
   figures.push(...(await policyFigures(rows)));

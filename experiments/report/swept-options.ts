@@ -8,12 +8,17 @@ export interface SweptOption {
   readonly valueIn: (run: ResultRow) => string | number;
 }
 
+const ARRIVAL_RATE: SweptOption = {
+  column: 'arrival_rate',
+  valueIn: ({ trace }) => trace.spec.arrivalRate ?? 1,
+};
+
 /** The columns of intervals.csv that say which runs a row is about. */
 const LABEL_COLUMNS = ['trace', 'cluster', 'options', 'policy'];
 
 /**
  * The options that the experiment sets and that differ between its runs, sorted by name. Each
- * member of `policyOptions` counts as an option.
+ * member of `policyOptions` counts as an option, and the trace's arrival rate comes last.
  */
 export function sweptOptions(runs: readonly ResultRow[]): SweptOption[] {
   const sets = new Set<PartialConfig>(
@@ -26,13 +31,11 @@ export function sweptOptions(runs: readonly ResultRow[]): SweptOption[] {
     for (const name of Object.keys(policyOptions))
       readers.set(`policyOptions.${name}`, (config) => config.policyOptions[name]);
   }
-  return [...readers.keys()]
-    .sort()
-    .map((name) => ({
-      column: `option_${name}`,
-      valueIn: (run: ResultRow) => fieldOf(readers.get(name)!(run.config)),
-    }))
-    .filter((option) => new Set(runs.map(option.valueIn)).size > 1);
+  const options = [...readers.keys()].sort().map((name) => ({
+    column: `option_${name}`,
+    valueIn: (run: ResultRow) => fieldOf(readers.get(name)!(run.config)),
+  }));
+  return [...options, ARRIVAL_RATE].filter(({ valueIn }) => new Set(runs.map(valueIn)).size > 1);
 }
 
 function fieldOf(value: unknown): string | number {

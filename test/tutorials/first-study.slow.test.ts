@@ -1,4 +1,11 @@
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -16,8 +23,16 @@ test('the commands of the first study print what the tutorial shows', () =>
       if (step.kind === 'file') writeFileSync(join(folder, step.name), step.text);
       else assertPrinted(works(nbosArguments(step.line), folder), step.shown);
     }
-    const record = readFileSync(join(folder, 'results/third/by-load/run.json'), 'utf8');
+    const runs = join(folder, 'results/third/runs');
+    const byLoad = readdirSync(runs).find((name) => name.startsWith('by-load'))!;
+    const record = readFileSync(join(runs, byLoad, 'run.json'), 'utf8');
     assert.not.match(record, 'never called');
+    // The tutorial shows this figure.
+    if (process.env['NBOS_RECORD'])
+      copyFileSync(
+        join(folder, 'results/load/figures/load.svg'),
+        join(PROJECT_ROOT, 'experiments/examples/load.svg'),
+      );
   }));
 
 test.run();

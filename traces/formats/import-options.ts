@@ -171,6 +171,14 @@ export const IMPORT_OPTIONS = {
     default: false,
     meaning: 'cut sessions where a cell asks for another number of GPUs than the one before',
   },
+  arrivalRate: {
+    flag: 'arrival-rate',
+    type: 'number',
+    default: 1,
+    min: 0.001,
+    max: 1_000,
+    meaning: 'let jobs or sessions arrive this many times as fast, with the same run times',
+  },
   seed: {
     flag: 'import-seed',
     type: 'integer',

@@ -6,7 +6,7 @@ import { warnOfUnknownKeys } from '../files/script-input.ts';
 import { shortNumber } from '../files/text-table.ts';
 import { NoteList } from '../native/notes.ts';
 import { fitToHosts } from '../native/oversize.ts';
-import { splitSessions } from '../native/sample.ts';
+import { scaleArrivals, splitSessions } from '../native/sample.ts';
 import type { ImportNote, Trace } from '../native/trace.ts';
 import { type CountedFault, FaultList, RowFault } from '../tables/faults.ts';
 import { detectFormat } from './detect.ts';
@@ -60,8 +60,8 @@ export interface LoadedTrace {
 }
 
 /**
- * Reads a trace of any format, compressed or not. Splits sessions and handles oversized cells
- * according to the options.
+ * Reads a trace of any format, compressed or not. Splits sessions, scales their arrivals and
+ * handles oversized cells according to the options.
  * @throws NbosError that names file, row and column or option
  */
 export async function loadTrace(path: string, options: LoadOptions = {}): Promise<LoadedTrace> {
@@ -110,18 +110,18 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   notes.concerns('work-unread', 'dropped', 'unknown');
   notes.weigh(trace);
   if (resolved.badRows !== 'drop') refuseDemandChanges(notes, faults);
-  trace = cut(trace, resolved);
+  trace = scaleArrivals(cut(trace, resolved), resolved.arrivalRate);
   const hosts = hostTypes ?? imported.hostTypes;
   if (hosts !== undefined && hosts.length > 0)
     trace = fitToHosts(trace, hosts, resolved.oversize, notes);
-  const { seed, hostTypes: recorded } = imported;
+  const { seed, hostTypes: recorded, site } = imported;
   return {
     trace,
     format: told,
     notes: [...notes.list(), ...bad.map(droppedNote)],
     seed,
     hostTypes: recorded,
-    site: imported.site,
+    site: site && resolved.arrivalRate !== 1 ? { ...site, spanMs: trace.endMs } : site,
   };
 }
 

@@ -119,6 +119,27 @@ export function scaleGaps(trace: Trace, factor: number): Trace {
   return copy.build(`think times x ${factor}`);
 }
 
+/**
+ * Makes sessions arrive `rate` times as fast, by dividing each session's start by `rate`. Within a
+ * session, all run times and pauses stay as they are. The new trace ends with its last session.
+ */
+export function scaleArrivals(trace: Trace, rate: number): Trace {
+  requirePositive('arrival rate', rate);
+  if (rate === 1) return trace;
+  const { sessions, cells } = trace;
+  const copy = new TraceCopy(trace, new TraceBuilder());
+  for (let s = 0; s < sessions.count; s++) {
+    const startMs = Math.round(sessions.startMs[s]! / rate);
+    const shiftMs = startMs - sessions.startMs[s]!;
+    copy.session(s, {
+      startMs,
+      endMs: sessions.endMs[s]! + shiftMs,
+      submitMs: (c) => cells.submitMs[c]! + shiftMs,
+    });
+  }
+  return copy.build(`arrival rate x ${rate}`);
+}
+
 /** Options of `splitSessions`: where to split a notebook session into shorter sessions. */
 export interface SplitRequest {
   /** split where the session was idle for longer than this; default never */
