@@ -2,10 +2,12 @@ import type { NumberOption, OptionGroup } from '../core/config/option.ts';
 
 type Bounds = Partial<Pick<NumberOption, 'min' | 'max' | 'type'>>;
 /**
- * A component's limits by name: default, description and bounds. Unless its bounds say otherwise, a
- * limit is at least 1, or at least 0 if that is its default.
+ * An option's default, description and bounds. Unless its bounds say otherwise, it is at least 1,
+ * or at least 0 if that is its default.
  */
-type Written = Readonly<Record<string, readonly [value: number, meaning: string, bounds?: Bounds]>>;
+type WrittenOption = readonly [value: number, meaning: string, bounds?: Bounds];
+/** A component's limits by name. A bare number is a constant, which no operator can set. */
+type Written = Readonly<Record<string, WrittenOption | number>>;
 type Limits<W extends Written> = { readonly [K in keyof W]: number };
 
 const MAX = 1e15;
@@ -16,10 +18,10 @@ const MAX_TIMER_MS = 2e9;
 export const OR_ZERO: Bounds = { min: 0 };
 /** Bounds for a duration that is never passed to a timer, and so may exceed Node's timer limit. */
 export const NO_TIMER: Bounds = { max: MAX };
-/** Caps heartbeat intervals at 500 ms: hosts treat a second of silence as a network failure. */
-export const HEARTBEAT_BOUNDS: Bounds = { max: 500 };
+/** Bounds for the silence of a host, which must span two of its heartbeats. */
+export const SILENCE_BOUNDS: Bounds = { min: 500 };
 
-/** Default time that the gateway waits for a host's answer to a request (option `hostAnswerMs`). */
+/** How long the gateway waits for a host's answer to a request. */
 export const HOST_ANSWER_MS = 10_000;
 /** Upper bound of the migration timeout `moveMs`: Node's `fetch` gives up after five minutes. */
 export const MAX_MOVE_MS = 290_000;
@@ -37,18 +39,23 @@ const UNITS: readonly (readonly [end: string, unit: string])[] = [
 
 /** Extracts the default value of each limit from a table of limit definitions. */
 export function defaultsOf<const W extends Written>(written: W): Limits<W> {
-  const values = Object.entries(written).map(([name, [value]]) => [name, value]);
+  const values = Object.entries(written).map(([name, limit]) => [
+    name,
+    typeof limit === 'number' ? limit : limit[0],
+  ]);
   return Object.fromEntries(values) as Limits<W>;
 }
 
 /** Converts a table of limit definitions into options for `--set` and `--config`. */
 export function optionsOf(group: OptionGroup, written: Written): Record<string, NumberOption> {
-  const options = Object.entries(written).map(([name, [value, meaning, own]]) => {
+  const options = Object.entries(written).flatMap(([name, limit]) => {
+    if (typeof limit === 'number') return [];
+    const [value, meaning, own] = limit;
     const unit = UNITS.find(([end]) => name.endsWith(end))?.[1] ?? '';
     const type = ['', 'ms', 'bytes'].includes(unit) ? 'integer' : 'number';
     const max = unit === 'ms' ? MAX_TIMER_MS : MAX;
     const bounds = { type, default: value, min: value === 0 ? 0 : 1, max, ...own };
-    return [name, { ...bounds, group, unit, source: 'guess', meaning }];
+    return [[name, { ...bounds, group, unit, source: 'guess', meaning }]];
   });
   return Object.fromEntries(options) as Record<string, NumberOption>;
 }

@@ -2,7 +2,6 @@ import { NbosError } from '../core/errors.ts';
 import { ENGINE_OPTIONS } from './agent/container/limits.ts';
 import { KERNEL_OPTIONS } from './agent/kernel/limits.ts';
 import { AGENT_OPTIONS } from './agent/limits.ts';
-import { GROUP_OPTIONS } from './agent/raft/options.ts';
 import { REPLICA_OPTIONS } from './agent/replica/options.ts';
 import { HTTP_OPTIONS } from './gateway/http/limits.ts';
 import { GATEWAY_OPTIONS } from './gateway/limits.ts';
@@ -18,7 +17,6 @@ export const LIVE_OPTIONS = {
   ...AGENT_OPTIONS,
   ...ENGINE_OPTIONS,
   ...REPLICA_OPTIONS,
-  ...GROUP_OPTIONS,
   ...KERNEL_OPTIONS,
   ...INBOX_OPTIONS,
 };
@@ -33,22 +31,17 @@ export function limitsOfHosts(limits: GivenLimits): GivenLimits {
 
 /** Whether a host reads this option whenever it opens a replica, and not only when it starts. */
 export function isReadForEachReplica(name: string): boolean {
-  return name in REPLICA_OPTIONS || name in GROUP_OPTIONS;
+  return name in REPLICA_OPTIONS;
 }
 
 /** Each row requires limit ≥ factor × other limit, and says what would go wrong otherwise. */
 const MINIMUMS = [
-  ['suspectMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],
-  ['hostGoneMs', 2, 'hostBeatMs', 'healthy hosts would count as silent'],
-  ['gatewayGoneMs', 2, 'beatMs', 'a healthy gateway would count as silent'],
-  ['patienceLeastMs', 2, 'fenceMarginMs', 'cells on healthy hosts would be paused'],
   ['patienceLeastMs', 2, 'tickMs', 'a host that is cut off would pause its cells too late'],
-  ['mostEntryBytes', 2, 'entryBytes', 'the results of cells would be refused'],
   ['mostTokenDays', 1, 'tokenDays', 'the usual token would be refused'],
 ] as const;
 
 /**
- * Checks that related limits, such as a timeout and its heartbeat interval, are consistent, using
+ * Checks that related limits are consistent, using
  * defaults for those not given. Returns `given` unchanged.
  * @throws NbosError config-bad-value
  */

@@ -1,23 +1,20 @@
 import { GPU_OPTIONS } from '../../core/config/gpu-options.ts';
-import { defaultsOf, HEARTBEAT_BOUNDS, NO_TIMER, OR_ZERO, optionsOf } from '../limits.ts';
+import { defaultsOf, NO_TIMER, OR_ZERO, optionsOf, SILENCE_BOUNDS } from '../limits.ts';
 import { STORE_LIMITS } from '../stores/checked-store.ts';
 
 const HOST = {
-  hostBeatMs: [250, "interval of a host's heartbeats", HEARTBEAT_BOUNDS],
-  tickMs: [50, 'interval at which a busy host polls its kernels; an idle one uses hostBeatMs'],
-  hostGoneMs: [1_750, 'silence after which a peer no longer counts as a Raft leader'],
-  gatewayGoneMs: [3_000, 'silence after which a host turns to the other gateway'],
-  forwardMs: [5_000, 'timeout of a log proposal sent to another host'],
+  tickMs: [50, 'interval at which a busy host polls its kernels'],
+  hostGoneMs: [
+    1_750,
+    'silence after which a peer no longer counts as a Raft leader',
+    SILENCE_BOUNDS,
+  ],
   orphanMs: [15_000, 'stall of an agent after which its cells pause, if the site has other hosts'],
-  heldNotices: [10_000, 'most messages buffered while the gateway is unreachable'],
-  heldBytes: [64 * 2 ** 20, 'largest size of messages buffered while the gateway is unreachable'],
   reportBytes: [
     16 * 2 ** 20,
     "old replies and variable names in a host's report; the largest are shortened",
   ],
-  outputWindowBytes: [2 ** 20, 'flow-control window for outputs from a host to the gateway'],
   handOverMs: [0, 'time that a stopping agent gives cells to finish and kernels to move; 0: none'],
-  handOverQuietMs: [10_000, 'a handover ends after this time without a running cell or a move'],
   timeLimitMs: [0, 'time after its start at which a joined host is taken away; 0: never', NO_TIMER],
   withoutGatewayMs: [0, 'time without a gateway after which a joined agent exits; 0: never'],
   gpuCheckMs: [10_000, 'interval of GPU health checks; 0: never', OR_ZERO],
@@ -35,36 +32,60 @@ const HOST = {
     3_600_000,
     'how long a host stops parking after such failures, or after a failed trial',
   ],
-  blobCopyMs: [15_000, 'timeout of copying a blob to a majority, plus 1 s per 10 MB'],
-  blobFetchMs: [15_000, 'timeout of fetching a blob, plus 1 s per 10 MB'],
-  blobStallMs: [5_000, 'time after which a stalled blob transfer is retried'],
-  blobKeepMs: [
-    60_000,
-    'how long a blob that no log entry names is kept after its cell',
-    { min: 10_000 },
-  ],
-  // The maximum is below the 16 concurrent transfers allowed per peer, so that one kernel with
-  // thousands of files cannot take all of them.
-  blobsAtOnce: [8, 'concurrent blob transfers per kernel and host', { max: 15 }],
-  blobRefusals: [3, 'refusals of a blob after which a host is skipped'],
-  storeReadsAtOnce: [4, 'concurrent reads from the store per kernel'],
-  reopenMs: [5_000, 'backoff before reopening a log after a full disk; doubles each time'],
-  mostReopenMs: [300_000, 'longest backoff before reopening a log'],
-  reopenRoomBytes: [32 * 2 ** 20, 'free disk space needed to reopen a log'],
   saveAfterMs: [500, 'delay that batches changes before they are saved to the store', OR_ZERO],
-  savesAtOnce: [2, 'kernels that one host saves to the store concurrently'],
   storeCheckMs: [300_000, 'interval between checks that the store still has a saved kernel'],
-  storeTries: [STORE_LIMITS.tries, 'attempts of one request to the store', { max: 10 }],
-  storeRetryMs: [
-    STORE_LIMITS.retryMs,
-    'backoff between attempts at the store; doubles each time',
-    { max: 60_000 },
-  ],
   storeStallMs: [STORE_LIMITS.stallMs, 'time after which a stalled store transfer fails'],
-  storeConnectMs: [5_000, 'timeout of connecting to S3 or Redis'],
-  redisCommandMs: [20_000, 'timeout of a Redis command'],
   logMb: [50, 'size at which the log of a gateway or host is rotated; one old file is kept'],
-  slowTurnMs: [100, 'event loop delay that an agent logs'],
+
+  /** Interval of a host's heartbeats. */
+  hostBeatMs: 250,
+  /** Silence after which a host turns to the other gateway. */
+  gatewayGoneMs: 3_000,
+  /** Timeout of a log proposal sent to another host. */
+  forwardMs: 5_000,
+  /** Most messages buffered while the gateway is unreachable. */
+  heldNotices: 10_000,
+  /** Largest size of messages buffered while the gateway is unreachable. */
+  heldBytes: 64 * 2 ** 20,
+  /** Flow-control window for outputs from a host to the gateway. */
+  outputWindowBytes: 2 ** 20,
+  /** A handover ends after this time without a running cell or a move. */
+  handOverQuietMs: 10_000,
+  /** Timeout of copying a blob to a majority, plus 1 s per 10 MB. */
+  blobCopyMs: 15_000,
+  /** Timeout of fetching a blob, plus 1 s per 10 MB. */
+  blobFetchMs: 15_000,
+  /** Time after which a stalled blob transfer is retried. */
+  blobStallMs: 5_000,
+  /** How long a blob that no log entry names is kept after its cell. */
+  blobKeepMs: 60_000,
+  /**
+   * Concurrent blob transfers per kernel and host. This is below the 16 concurrent transfers
+   * allowed per peer, so that one kernel with thousands of files cannot take all of them.
+   */
+  blobsAtOnce: 8,
+  /** Refusals of a blob after which a host is skipped. */
+  blobRefusals: 3,
+  /** Concurrent reads from the store per kernel. */
+  storeReadsAtOnce: 4,
+  /** Backoff before reopening a log after a full disk; doubles each time. */
+  reopenMs: 5_000,
+  /** Longest backoff before reopening a log. */
+  mostReopenMs: 300_000,
+  /** Free disk space needed to reopen a log. */
+  reopenRoomBytes: 32 * 2 ** 20,
+  /** Kernels that one host saves to the store concurrently. */
+  savesAtOnce: 2,
+  /** Attempts of one request to the store. */
+  storeTries: STORE_LIMITS.tries,
+  /** Backoff between attempts at the store; doubles each time. */
+  storeRetryMs: STORE_LIMITS.retryMs,
+  /** Timeout of connecting to S3 or Redis. */
+  storeConnectMs: 5_000,
+  /** Timeout of a Redis command. */
+  redisCommandMs: 20_000,
+  /** Event loop delay that an agent logs. */
+  slowTurnMs: 100,
 } as const;
 
 /** Options of the scheduler that agents follow too, with their defaults; 1 and 0 for on and off. */

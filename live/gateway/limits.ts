@@ -1,12 +1,12 @@
 import { INBOX_LIMITS } from '../jupyter/inbox.ts';
 import {
   defaultsOf,
-  HEARTBEAT_BOUNDS,
   HOST_ANSWER_MS,
   MAX_MOVE_MS,
   NO_TIMER,
   OR_ZERO,
   optionsOf,
+  SILENCE_BOUNDS,
 } from '../limits.ts';
 import { GRACE_PERIOD } from '../log/grace-period.ts';
 
@@ -40,40 +40,25 @@ const SLEEP = {
   ],
   sleepAgainMs: [60_000, 'delay before a failed hibernation is retried'],
   archiveAgainMs: [600_000, 'delay before a failed archiving is retried'],
-  sleepsAtOnce: [4, 'idle processes that one host stops concurrently'],
   standbyWarmMin: [15, 'idle time until standby processes end; 0: never', OR_ZERO],
+
+  /** Idle processes that one host stops concurrently. */
+  sleepsAtOnce: 4,
 } as const;
 
 const GATEWAY = {
-  beatMs: [250, "interval of the gateway's heartbeats", HEARTBEAT_BOUNDS],
-  suspectMs: [1_500, 'silence after which a host gets no new work'],
-  patienceLeastMs: [GRACE_PERIOD.leastMs, 'grace period for a silent host'],
+  suspectMs: [1_500, 'silence after which a host gets no new work', SILENCE_BOUNDS],
+  patienceLeastMs: [GRACE_PERIOD.leastMs, 'grace period for a silent host', { min: 1_000 }],
   outageWaitMs: [
     600_000,
     'how long a running cell waits for a silent host, unless it is interrupted',
     OR_ZERO,
   ],
-  unsteadyMs: [60_000, 'a host that is lost twice within this time counts as flapping'],
-  unsteadyWaitMs: [
-    2_000,
-    'backoff before a flapping host gets work; doubles with each loss',
-    OR_ZERO,
-  ],
-  unsteadyMostMs: [16_000, 'longest backoff for a flapping host'],
-  hostAnswerMs: [HOST_ANSWER_MS, 'timeout of a small request to a host'],
   diskWarnDays: [7, 'warn of a disk that will fill within this time'],
-  recoveryMs: [2_500, 'how long a starting gateway waits for more hosts after the first'],
-  majorityMs: [10_000, "how long a starting gateway waits for a majority of a kernel's hosts"],
   startMs: [60_000, "timeout of a kernel's start"],
-  hostsMs: [20_000, 'how long a new kernel waits for hosts; Jupyter clients give up after 42 s'],
   restoreMs: [600_000, 'timeout of restoring a kernel from the store'],
-  saveMs: [10_000, 'how long a reply waits for an unresponsive store'],
-  proposeMs: [5_000, 'timeout of a log proposal that the gateway sends to a host'],
-  changeMs: [60_000, 'timeout of a Raft membership change'],
-  outputWaitMs: [1_000, 'how long a reply waits for missing outputs'],
   replayBytes: [512 * MIB, 'messages buffered for reconnecting clients, in total'],
   kernelReplayBytes: [32 * MIB, 'messages buffered for reconnecting clients, per kernel'],
-  kernelReplayMessages: [50_000, 'number of messages buffered per kernel'],
   moveMs: [120_000, 'timeout of `nbos migrate`', { max: MAX_MOVE_MS }],
   schedulerFailures: [
     5,
@@ -86,7 +71,6 @@ const GATEWAY = {
   kernelQueueBytes: [8 * MIB, 'most waiting code per kernel'],
   userQueueBytes: [32 * MIB, 'most waiting code per user, in all kernels'],
   userMessageBytes: [256 * MIB, "most of a user's other messages on their way to kernels"],
-  cellHeaderBytes: [2_048, 'largest Jupyter header of a request', { min: 512 }],
   kernelsPerUser: [1_000, 'most kernels per user; 0: unlimited', OR_ZERO],
   gpusPerUser: [
     0,
@@ -113,8 +97,39 @@ const GATEWAY = {
   successorMs: [1_800_000, "time before a host's time limit at which its successor is requested"],
   vacateMs: [300_000, "time before a host's time limit at which its cells are interrupted"],
   releaseMs: [60_000, 'timeout of emptying a host that is released'],
-  backoffMs: [1_000, 'backoff after a failed request for a host; doubles each time'],
-  mostBackoffMs: [60_000, 'longest backoff between requests for a host'],
+
+  /** Interval of the gateway's heartbeats. */
+  beatMs: 250,
+  /** A host that is lost twice within this time counts as flapping. */
+  unsteadyMs: 60_000,
+  /** Backoff before a flapping host gets work; doubles with each loss. */
+  unsteadyWaitMs: 2_000,
+  /** Longest backoff for a flapping host. */
+  unsteadyMostMs: 16_000,
+  /** Timeout of a small request to a host. */
+  hostAnswerMs: HOST_ANSWER_MS,
+  /** How long a starting gateway waits for more hosts after the first. */
+  recoveryMs: 2_500,
+  /** How long a starting gateway waits for a majority of a kernel's hosts. */
+  majorityMs: 10_000,
+  /** How long a new kernel waits for hosts; Jupyter clients give up after 42 s. */
+  hostsMs: 20_000,
+  /** How long a reply waits for an unresponsive store. */
+  saveMs: 10_000,
+  /** Timeout of a log proposal that the gateway sends to a host. */
+  proposeMs: 5_000,
+  /** Timeout of a Raft membership change. */
+  changeMs: 60_000,
+  /** How long a reply waits for missing outputs. */
+  outputWaitMs: 1_000,
+  /** Number of messages buffered per kernel. */
+  kernelReplayMessages: 50_000,
+  /** Largest Jupyter header of a request. */
+  cellHeaderBytes: 2_048,
+  /** Backoff after a failed request for a host; doubles each time. */
+  backoffMs: 1_000,
+  /** Longest backoff between requests for a host. */
+  mostBackoffMs: 60_000,
 } as const;
 
 const CELLS = {
@@ -127,7 +142,9 @@ const CELLS = {
     'share of a cell limit at which the user is warned',
     { type: 'number', min: 0, max: 1 },
   ],
-  interruptAgainMs: [10_000, 'interval between interrupts of a cell that ignores them'],
+
+  /** Interval between interrupts of a cell that ignores them. */
+  interruptAgainMs: 10_000,
 } as const;
 
 const JOBS = {

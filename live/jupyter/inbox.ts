@@ -4,8 +4,10 @@ import { messageOf, newHeader, streamNote } from './headers.ts';
 import { type Channel, type JupyterMessage, sizeOf } from './message.ts';
 
 const INBOX = {
-  maxQueued: [1_000, 'most client messages, except cells, waiting for a kernel process'],
   maxQueuedBytes: [64 * 2 ** 20, 'largest size of client messages waiting for a kernel process'],
+
+  /** Most client messages, except cells, waiting for a kernel process. */
+  maxQueued: 1_000,
 } as const;
 
 /** Default limits on client messages queued for a kernel, both in the gateway and on its host. */
@@ -23,7 +25,7 @@ export function isFull(
 }
 
 const WHY =
-  'too many messages wait for this kernel (maxQueued, maxQueuedBytes, userMessageBytes), so this ' +
+  'too many messages wait for this kernel (maxQueuedBytes, userMessageBytes), so this ' +
   'message was not delivered. Try again when the kernel is idle.';
 
 /**

@@ -28,8 +28,8 @@ const BURST_EVERY_S = 400;
 /** Real time after which an answer is taken to wait for a timer. */
 const STALLED_MS = 200;
 const SETTINGS = [
-  ...['maxSubscriptionRatio=1000000', 'tickMs=1000', 'beatMs=500', 'hostBeatMs=500'],
-  ...['suspectMs=60000', 'hostGoneMs=60000', 'patienceLeastMs=90000', 'slowTurnMs=60000'],
+  ...['maxSubscriptionRatio=1000000', 'tickMs=1000'],
+  ...['suspectMs=60000', 'hostGoneMs=60000', 'patienceLeastMs=90000'],
 ];
 
 let cells = 0;

@@ -42,9 +42,9 @@ test('completion knows commands and options', async () => {
 });
 
 test('config lists internal options only with --all and --json', async () => {
-  assert.not.match(await works(['config']), /^electionTicks /m);
+  assert.not.match(await works(['config']), /^suspectMs /m);
   assert.match(await works(['config']), /^option .*\n[- \n]*kernelsPerUser /);
-  assert.match(await works(['config', '--all']), /^electionTicks .* internal: /m);
+  assert.match(await works(['config', '--all']), /^suspectMs .* internal: /m);
   const rows: { option: string; internal: boolean }[] = JSON.parse(
     await works(['config', '--json']),
   );

@@ -64,8 +64,7 @@ export function optionsPage(): string {
       'under `shared`, the default on a GPU server, and under `fair`.',
     ...Object.entries(FOR_OPERATORS).flatMap(([heading, names]) => section(heading, names)),
     '## For tuning',
-    "`nbos config --all` also lists the internal options, which tune the live system's " +
-      'protocols, buffers and retries.',
+    '`nbos config --all` also lists a few timeouts for very slow machines.',
     ...byGroup(others.filter((name) => !SIMULATOR_OPTIONS.has(name))),
     '## For the simulator only',
     'A live site accepts these options, and warns that they have no effect.',

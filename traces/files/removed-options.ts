@@ -2,23 +2,27 @@
  * Options that an earlier release had. Stored files may still name them, so their readers ignore
  * these names with a warning, where they would refuse an unknown one.
  */
-const REMOVED_OPTIONS: ReadonlySet<string> = new Set([
-  'gpuQuotaCountsKernels',
-  'gpuSaveFreeMs',
-  'gpuSyncMb',
-  'headStartMs',
-  'hibernateGraphAfterMin',
-  'jobsShareGpus',
-  'keptTerminals',
-  'lagReplicas',
-  'patienceMostMs',
-  'patienceShare',
-  'rentsForStandbys',
-  'schedulerRevision',
-  'sharedCommitMs',
-  'sharedLinks',
-  'usesAllGpus',
-]);
+const REMOVED_NAMES = `
+  accountAnswerMs accountIdleMs answerMs backoffMs beatMs blobCopyMs blobFetchMs blobKeepMs
+  blobRefusals blobStallMs blobsAtOnce bodyBytes catchUpMs cellHeaderBytes changeMs closeMs
+  collectEveryMs commitMs commitTicks contactMs containerEndMs containerLineLength
+  containerLogBytes containerLogLines containerRemoveMs coreWaitMs createMs electionTicks
+  engineGoneMs engineMs engineQuickMs entryBytes fenceMarginMs filesAtOnce filesWaiting forwardMs
+  forwardedMs gatewayGoneMs gpuGiveWayMs gpuQuotaCountsKernels gpuSaveFreeMs gpuSyncMb
+  handOverQuietMs headStartMs headerBytes headersMs healthyMs heldBytes heldNotices
+  hibernateGraphAfterMin hostAnswerMs hostBeatMs hostsMs hubAnswers hubQuestions hubWaitMs
+  interruptAgainMs interruptMs jobsShareGpus keptEntries keptTerminals kernelReplayMessages
+  kernelSessions lagReplicas lostQuorumMs majorityMs maxQueued maxStarts maxYields mostBackoffMs
+  mostEntryBytes mostReopenMs outputWaitMs outputWindowBytes patienceMostMs patienceShare
+  processLogBytes proposeMs providerWaitMs readyWaitMs recordBytes recoveryMs redisCommandMs
+  rentsForStandbys reopenMs reopenRoomBytes requestMs restartMs saveMs savesAtOnce
+  schedulerRevision sharedCommitMs sharedLinks shutdownMs signInAttemptMs signIns sleepsAtOnce
+  slowTurnMs snapshotBytes snapshotEntries stalledMs standbyDelayMs standbyTurnMs standbysAtOnce
+  storeConnectMs storeReadsAtOnce storeRetryMs storeTries streamBeatMs tableBytes tornadoFrameBytes
+  totalBacklogBytes traceCheckMs trashCheckMs trustedNotebooks unsteadyMostMs unsteadyMs
+  unsteadyWaitMs uploads usesAllGpus workloadSilentMs workloadsKept
+`;
+const REMOVED_OPTIONS: ReadonlySet<string> = new Set(REMOVED_NAMES.trim().split(/\s+/));
 
 export function isRemovedOption(name: string): boolean {
   return REMOVED_OPTIONS.has(name);

@@ -55,7 +55,6 @@ const RELOADED = [
   'idleGpuMs',
   'maxOutputMb',
   'cellWarnShare',
-  'interruptAgainMs',
 ];
 /**
  * The text to display for settings whose value '' or 0 selects a default instead of meaning "off".

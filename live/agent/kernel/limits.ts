@@ -1,23 +1,10 @@
 import { INBOX_LIMITS } from '../../jupyter/inbox.ts';
-import { defaultsOf, OR_ZERO, optionsOf } from '../../limits.ts';
+import { defaultsOf, optionsOf } from '../../limits.ts';
 
 const PROCESS = {
   processStartMs: [60_000, "timeout of a process's start, not counting waits for a CPU"],
-  answerMs: [30_000, 'timeout of a small request to a kernel process'],
   loadMs: [600_000, 'timeout of loading variables into a process, even with progress'],
-  shutdownMs: [5_000, "timeout of a process's shutdown"],
-  interruptMs: [1_000, 'timeout of an interrupt request, after which a signal is sent'],
   idleMs: [10_000, "longest time between a cell's reply and its idle status"],
-  coreWaitMs: [
-    600_000,
-    'most that waiting for a CPU adds to processStartMs',
-    { min: 0, max: 86_400_000 },
-  ],
-  recordBytes: [
-    16 * 2 ** 20,
-    "largest record of a cell's changes, excluding blobs",
-    { min: 8 * 2 ** 20, max: 2 ** 28 },
-  ],
   outputBytes: [
     64 * 2 ** 20,
     'largest output; a larger one is replaced by a note',
@@ -33,10 +20,25 @@ const PROCESS = {
     100_000,
     "messages of a kernel's channel that wait for its agent; the kernel drops further ones",
   ],
-  processLogBytes: [16 * 2 ** 20, "size at which a process's kernel.log is emptied"],
-  standbysAtOnce: [0, 'standbys that a host starts concurrently; 0: one per CPU'],
-  standbyTurnMs: [30_000, 'longest time that a starting standby holds up the next'],
-  standbyDelayMs: [400, "delay of a standby's start where CPU priorities are unavailable", OR_ZERO],
+
+  /** Timeout of a small request to a kernel process. */
+  answerMs: 30_000,
+  /** Timeout of a process's shutdown. */
+  shutdownMs: 5_000,
+  /** Timeout of an interrupt request, after which a signal is sent. */
+  interruptMs: 1_000,
+  /** Most that waiting for a CPU adds to processStartMs. */
+  coreWaitMs: 600_000,
+  /** Largest record of a cell's changes, excluding blobs. */
+  recordBytes: 16 * 2 ** 20,
+  /** Size at which a process's kernel.log is emptied. */
+  processLogBytes: 16 * 2 ** 20,
+  /** Standbys that a host starts concurrently; 0 means one per CPU. */
+  standbysAtOnce: 0,
+  /** Longest time that a starting standby holds up the next. */
+  standbyTurnMs: 30_000,
+  /** Delay of a standby's start where CPU priorities are unavailable. */
+  standbyDelayMs: 400,
 } as const;
 
 const OUTPUTS = {

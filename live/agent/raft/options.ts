@@ -1,5 +1,5 @@
 import type { RaftLimits, RoleStatus } from '../../../core/raft/index.ts';
-import { defaultsOf, optionsOf } from '../../limits.ts';
+import { defaultsOf } from '../../limits.ts';
 import type { LogEntry } from '../../log/entries.ts';
 import type { LogStore, Peers } from '../ports.ts';
 
@@ -10,22 +10,31 @@ export interface Logger {
 }
 
 const LOG = {
-  commitMs: [10_000, 'timeout of committing a log entry'],
-  forwardedMs: [5_000, 'timeout of committing an entry forwarded by another host'],
-  catchUpMs: [60_000, 'timeout for a new replica to catch up with the log'],
-  lostQuorumMs: [5_000, 'time without a commit after which a log has lost its quorum'],
-  electionTicks: [10, 'Raft election timeout, in ticks of tickMs', { min: 4 }],
-  snapshotEntries: [256, 'entries after which a log is compacted'],
-  snapshotBytes: [16_777_216, 'size of entries after which a log is compacted'],
-  mostEntryBytes: [16_777_216, 'largest log entry', { min: 2 ** 22, max: 2 ** 26 }],
-  keptEntries: [64, 'entries that compaction keeps for lagging replicas'],
-  commitTicks: [4, 'ticks until an otherwise idle log writes its commit index'],
+  /** Timeout of committing a log entry. */
+  commitMs: 10_000,
+  /** Timeout of committing an entry forwarded by another host. */
+  forwardedMs: 5_000,
+  /** Timeout for a new replica to catch up with the log. */
+  catchUpMs: 60_000,
+  /** Time without a commit after which a log has lost its quorum. */
+  lostQuorumMs: 5_000,
+  /** Raft election timeout, in ticks of tickMs. */
+  electionTicks: 10,
+  /** Entries after which a log is compacted. */
+  snapshotEntries: 256,
+  /** Size of entries after which a log is compacted. */
+  snapshotBytes: 16_777_216,
+  /** Largest log entry. */
+  mostEntryBytes: 16_777_216,
+  /** Entries that compaction keeps for lagging replicas. */
+  keptEntries: 64,
+  /** Ticks until an otherwise idle log writes its commit index. */
+  commitTicks: 4,
 } as const;
 
 const DEFAULTS = defaultsOf(LOG);
 /** Timeouts and size limits of a kernel's Raft log. */
 export type GroupLimits = typeof DEFAULTS & { readonly raft: Partial<RaftLimits> };
-export const GROUP_OPTIONS = optionsOf('kernel', LOG);
 
 /** The default limits of a kernel's log, overridden by `given`. */
 export function groupLimits(given: Partial<typeof DEFAULTS> = {}): GroupLimits {

@@ -7,7 +7,6 @@ import type { SupervisorDependencies } from '../supervisor/runner.ts';
 
 const KERNEL = {
   collectAfterMs: [1_000, 'delay after a cell until background changes are recorded'],
-  collectEveryMs: [2_000, 'interval of recording changes while threads or timers run'],
   verifyMs: [
     300_000,
     'timeout of verifying variables in another process, plus 1 s per 10 MB; 0: no verification',
@@ -17,11 +16,6 @@ const KERNEL = {
     1_800_000,
     'idle time after which a temporary process verifies a kernel that has no loaded standby',
   ],
-  entryBytes: [
-    1_048_576,
-    'largest state change stored inline in the log; larger ones become blobs',
-  ],
-  tableBytes: [4_194_304, 'most inline state per kernel; further changes become blobs'],
   mostTableBytes: [
     33_554_432,
     'largest table of variables and blobs; a cell that exceeds it fails',
@@ -51,6 +45,13 @@ const KERNEL = {
     300_000,
     'time without a long enough pause after which such a kernel is saved although a cell waits',
   ],
+
+  /** Interval of recording changes while threads or timers run. */
+  collectEveryMs: 2_000,
+  /** Largest state change stored inline in the log; larger ones become blobs. */
+  entryBytes: 1_048_576,
+  /** Most inline state per kernel; further changes become blobs. */
+  tableBytes: 4_194_304,
 } as const;
 
 const DEFAULTS = { ...defaultsOf(KERNEL), ...SUPERVISOR_LIMITS };

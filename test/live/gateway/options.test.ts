@@ -12,7 +12,6 @@ import { engineAt } from '../../../live/agent/container/engine.ts';
 import { ENGINE_OPTIONS } from '../../../live/agent/container/limits.ts';
 import { KERNEL_OPTIONS } from '../../../live/agent/kernel/limits.ts';
 import { AGENT_OPTIONS } from '../../../live/agent/limits.ts';
-import { GROUP_OPTIONS } from '../../../live/agent/raft/options.ts';
 import { REPLICA_OPTIONS } from '../../../live/agent/replica/options.ts';
 import { QUOTAS } from '../../../live/api/quotas.ts';
 import { HTTP_OPTIONS } from '../../../live/gateway/http/limits.ts';
@@ -33,7 +32,6 @@ const PARTS = [
   REPLICA_OPTIONS,
   KERNEL_OPTIONS,
   ENGINE_OPTIONS,
-  GROUP_OPTIONS,
   INBOX_OPTIONS,
   WORKLOAD_OPTIONS,
 ];
@@ -110,7 +108,7 @@ test('a wrong one is refused, with the name that was probably meant', () => {
     'suspectMs=-1',
     'tickMs=0',
     'connections=0',
-    'filesAtOnce=1.5',
+    'connections=1.5',
     'startMs=9999999999',
     'cellWarnShare=20',
   ])
@@ -122,8 +120,8 @@ test('a wrong one is refused, with the name that was probably meant', () => {
 });
 
 test('limits that contradict each other are refused', () => {
-  assert.throws(() => consistentLimits({ suspectMs: 200 }), /does not fit hostBeatMs=250/);
-  assert.not.throws(() => consistentLimits({ suspectMs: 200, hostBeatMs: 50 }));
+  assert.throws(() => consistentLimits({ tokenDays: 9_000 }), /does not fit tokenDays=9000/);
+  assert.not.throws(() => consistentLimits({ tokenDays: 9_000, mostTokenDays: 9_000 }));
 });
 
 test('tokens and headers follow their options', async () => {

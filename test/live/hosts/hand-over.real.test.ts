@@ -27,7 +27,7 @@ async function startHosts(system: System, folder: string) {
     system.spawn([
       ...['agent', '--host', id, '--join', `tcp://${link}`, '--keys', join(folder, 'agents.keys')],
       ...['--data', join(folder, id), '--trust-network', ...place],
-      ...['--set', `handOverMs=${HAND_OVER_MS}`, '--set', 'handOverQuietMs=2000'],
+      ...['--set', `handOverMs=${HAND_OVER_MS}`],
     ]);
   return { agent, agents: new Map(HOSTS.map((id) => [id, agent(id)])) };
 }

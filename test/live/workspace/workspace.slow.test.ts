@@ -113,9 +113,8 @@ live('after an upgrade no replica goes on with what it had loaded', async () => 
   );
   await killExecutor(id);
   const code = 'print(nbosdemo.__version__, thing.x, thing.made_by)';
-  const { text } = await client.run(code, { limitMs: 60_000, metadata: { cellId: 'a' } });
-  assert.match(text, /^2\.0 7 2\.0$/m);
-  assert.match(text, /nbosdemo.*1\.0.*2\.0/);
+  assert.match((await client.run(code)).text, /^StateChanged: .*nbosdemo.*1\.0.*2\.0/ms);
+  assert.match((await client.run(code)).text, /^2\.0 7 2\.0$/m);
 });
 
 live("a kernel starts in its notebook's folder", async () => {
