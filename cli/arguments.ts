@@ -1,3 +1,4 @@
+import { join as shellJoin } from 'shlex';
 import type { Argv, Options } from 'yargs';
 import { durationOf } from '../core/config/duration.ts';
 import { NbosError } from '../core/errors.ts';
@@ -174,6 +175,11 @@ export function commaList(name: string, text: string): string[] {
 export function printResult(given: Arguments, text: string, json: unknown): void {
   if (isSet(given, 'json')) process.stdout.write(`${JSON.stringify(json, null, 2)}\n`);
   else if (!isSet(given, 'quiet')) process.stdout.write(text.endsWith('\n') ? text : `${text}\n`);
+}
+
+/** The command that was typed, quoted so that it can be pasted into a shell. */
+export function commandLine(): string {
+  return `nbos ${shellJoin(process.argv.slice(2))}`;
 }
 
 /** Prints a note to stderr, which keeps stdout clean for the result. */

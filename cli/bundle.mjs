@@ -18,6 +18,7 @@ const BUNDLED = [
   'p-map',
   'pino',
   'prom-client',
+  'shlex',
   'ws',
   'yargs',
   'zod',

@@ -73,3 +73,29 @@ export function nonDefaultOptions(config: Config, policy: Policy | undefined): P
   // Alone, `modelSizesMb` would override the sizes in the trace.
   return 'modelSizesMb' in chosen ? { ...chosen, modelSizesFrom: config.modelSizesFrom } : chosen;
 }
+
+/**
+ * Applies `changes` to the options of a recorded run, for another simulation under `policy`. Leaves
+ * out the recorded options that this policy or the changes rule out.
+ */
+export function changedOptions(
+  policy: Policy,
+  recorded: PartialConfig,
+  changes: PartialConfig,
+): PartialConfig {
+  const { replicas = 1, hosts = Number.POSITIVE_INFINITY } = { ...recorded, ...changes };
+  const isOwn = (name: string): boolean => Object.hasOwn(policy.options ?? {}, name);
+  const ruledOut: Partial<Record<string, boolean>> = {
+    replicas: replicas > 1 && (!policy.replicated || replicas > hosts),
+    queueOrder: recorded.queueOrder === 'policy' && policy.order === undefined,
+    policyOptions: policy.options && !Object.keys(recorded.policyOptions ?? {}).every(isOwn),
+  };
+  const kept = Object.entries(recorded).filter(([name]) => !ruledOut[name]);
+  return overrideOptions(Object.fromEntries(kept), changes);
+}
+
+/** Merges `changes` into recorded options. A new size of hosts replaces the recorded host types. */
+export function overrideOptions(recorded: PartialConfig, changes: PartialConfig): PartialConfig {
+  const { hostTypes, ...rest } = recorded;
+  return mergeOptions(changes.gpusPerHost === undefined ? recorded : rest, changes);
+}

@@ -11,6 +11,7 @@ const FREE = new Set([
 ]);
 /** Packages with other licences, and why we may use them all the same. */
 const EXCEPTIONS: Readonly<Record<string, string>> = {
+  '@expo-google-fonts/arimo': 'OFL-1.1 lets the font be passed on, and be embedded in any PDF',
   zeromq: 'MPL-2.0 covers the libzmq in it, which is used as it is',
 };
 

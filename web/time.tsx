@@ -230,7 +230,8 @@ const GPU_LINES: readonly Line[] = [
  * chart has moved on since the simulation ran.
  */
 function tried(times: readonly number[], line: 'provisioned' | 'bound') {
-  const { times: own = [], [line]: values = [] } = answer.value ?? {};
+  if (answer.value?.kind !== 'simulated') return undefined;
+  const { times: own, [line]: values } = answer.value.changed;
   if (own.length < 2) return undefined;
   const stepS = own[1]! - own[0]!;
   return times.map((at) => values[Math.round((at - own[0]!) / stepS)] ?? null);

@@ -1,8 +1,11 @@
 import { signal } from '@preact/signals';
 import { OPTIONS } from '../core/config/options.ts';
 import { POLICIES } from '../core/policies/index.ts';
+import { counted } from '../core/text.ts';
+import type { Summary } from '../sim/record/summary.ts';
+import { workRemarks } from '../sim/record/work.ts';
 import type { WhatIfAnswer } from './model/chart.ts';
-import { answer, chart, view, wanted } from './model/model.ts';
+import { answer, isOver, view, wanted } from './model/model.ts';
 
 /**
  * The options that the what-if form offers. Each has a label, and the factor that converts the
@@ -118,34 +121,68 @@ function OptionFields() {
   );
 }
 
-/**
- * Shows the GPU-hours, cell count and mean delay of the what-if scenario, next to those of the
- * simulated unchanged cluster and those that were really recorded.
- */
-function Answer({ wanted: tried, trouble, unchanged, ...found }: WhatIfAnswer) {
-  if (trouble !== '') return <p class="trouble">{trouble}</p>;
-  const real = chart.value?.totals;
-  const cluster = `${tried.policy} on at most ${tried.hosts} host${tried.hosts === 1 ? '' : 's'}`;
+/** The columns of summary.csv that an answer shows, with the factor to the unit of their label. */
+const FIGURES = [
+  ['minutes lost per user and day', 'daily_lost_minutes', 1],
+  ['out-of-memory errors', 'oom_errors', 1],
+  ['GPU-hours', 'provisioned_gpu_hours', 1],
+  ['cells completed', 'completed', 1],
+  ['mean delay, s', 'delay_mean_ms', 0.001],
+] as const;
+
+/** Shows the scenario's figures beside those of the unchanged cluster and of the real run. */
+function Answer(found: WhatIfAnswer) {
+  if (found.kind === 'refused') return <p class="trouble">{found.trouble}</p>;
+  const { changed, unchanged, recorded } = found;
+  const columns: [string, Summary][] = [['what if', changed.summary]];
+  if (typeof unchanged !== 'string') columns.push(['simulated without changes', unchanged.summary]);
+  if (recorded !== undefined) columns.push(['recorded', recorded]);
+  const work = isOver.value ? 'the whole run' : 'the cells that have ended in this period';
+  const remarks = [
+    ...changed.warnings,
+    ...workRemarks(changed.summary).map(({ text }) => `${changed.policy} ${text}`),
+  ];
+  if (typeof unchanged === 'string')
+    remarks.push(`The unchanged cluster cannot be simulated for comparison. ${unchanged}`);
   return (
-    <p role="status">
-      Simulated with {cluster} (dashed): <b>{figuresText(found)}</b>.{' '}
-      {typeof unchanged === 'string'
-        ? `The unchanged cluster cannot be simulated for comparison. ${unchanged}`
-        : `Simulated without changes: ${figuresText(unchanged)}.`}{' '}
-      {real !== undefined && <span class="help">Recorded: {figuresText(real)}.</span>}
-    </p>
+    <div role="status" class="answer">
+      <p>
+        Simulated with {changed.policy} on at most {counted(changed.hosts, 'host')} (dashed), for{' '}
+        {work}. The figures also count work that ends after the chart.
+      </p>
+      <table>
+        <thead>
+          <tr>
+            <td />
+            {columns.map(([name]) => (
+              <th key={name} scope="col">
+                {name}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {FIGURES.map(([label, column, factor]) => (
+            <tr key={column}>
+              <th scope="row">{label}</th>
+              {columns.map(([name, summary]) => (
+                <td key={name}>{short(summary[column], factor)}</td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {remarks.map((remark) => (
+        <p key={remark} class="help">
+          Note: {remark}
+        </p>
+      ))}
+    </div>
   );
 }
 
-type Figures = Pick<WhatIfAnswer, 'provisionedGpuHours' | 'cells' | 'delay'>;
-
-function figuresText({ provisionedGpuHours, cells, delay }: Figures): string {
-  const hours = `${short(provisionedGpuHours)} GPU-hours`;
-  if (cells === 0) return `${hours}, no cells answered`;
-  const answered = `${short(cells)} cell${cells === 1 ? '' : 's'} answered`;
-  return `${hours}, ${answered}, a mean delay of ${short(delay)} s`;
-}
-
-function short(value = 0): string {
-  return value.toLocaleString([], { maximumFractionDigits: value < 10 ? 1 : 0 });
+function short(value: Summary[string] | undefined, factor: number): string {
+  if (typeof value !== 'number') return '–';
+  const shown = value * factor;
+  return shown.toLocaleString([], { maximumFractionDigits: shown < 100 ? 1 : 0 });
 }

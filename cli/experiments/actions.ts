@@ -1,7 +1,6 @@
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { AUTO, autoPolicy, autoText } from '../../core/auto-policy.ts';
-import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { findStudy } from '../../experiments/builtin/index.ts';
@@ -21,13 +20,13 @@ import {
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { type ExperimentOutcome, runExperiment } from '../../experiments/run/runner.ts';
 import { shardOf } from '../../experiments/run/shard.ts';
-import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { ScenarioName } from '../../sim/scenarios.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import type { LoadedTrace } from '../../traces/formats/load.ts';
 import {
   type Arguments,
   commaList,
+  commandLine,
   demandedText,
   interruption,
   isSet,
@@ -42,7 +41,7 @@ import { briefText, comparisonText, cullingHint, demoText } from '../text/compar
 import { startProgress } from '../text/progress.ts';
 import { printImportNotes, withReadingBar } from '../trace/actions.ts';
 import { noteModelSizes, warnOfModelSize } from '../trace/model-size.ts';
-import { ampleHosts, siteConfig, siteNote } from '../trace/site.ts';
+import { clusterOptions, siteNote } from '../trace/site.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { runDemo } from './demo.ts';
 
@@ -51,38 +50,33 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   const policies = commaList('policies', demandedText(given, 'policies'));
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
-  const { notes, recordedOn, site, trace } = await loadSource(given, source);
+  const loaded = await loadSource(given, source);
+  const { notes, site, trace } = loaded;
   // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
   // trace's work that they affect) are printed later, above the result table.
   printImportNotes(
     given,
     notes.filter(({ share }) => share === undefined),
   );
-  const chosen: PartialConfig = Object.assign({}, recordedOn, ...layers);
-  const config = { ...siteConfig(site, chosen) };
-  if (site !== undefined && !chosen.hostTypes) Object.assign(config, ampleHosts(config, trace));
+  const config = clusterOptions(loaded, layers);
   if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
   noteModelSizes(given, layers, { trace, site });
   warnOfModelSize(given, layers, site);
-  const replicas = chosen.replicas ?? Math.max(...(await Promise.all(policies.map(replicasOf))));
-  if (site !== undefined && chosen.hosts === undefined && config.hosts! < replicas) {
-    printNote(given, `note: simulating up to ${replicas} hosts, one for each replica of a kernel`);
-    config.hosts = replicas;
-  }
   if (policies.includes(AUTO.name)) printNote(given, `note: ${autoText(autoPolicy(config).name)}`);
   const out = textOf(given, 'out');
+  const seeds = numberOf(given, 'seeds')!;
   const compared = await withBar(given, {
     trace: source,
     policies,
     config,
-    seeds: numberOf(given, 'seeds'),
+    seeds,
     resample: isSet(given, 'resample'),
     out,
     reports: reportsAsked(given),
     replace: isSet(given, 'replace'),
     names: namesOf(given),
-    jobs: numberOf(given, 'jobs'),
-    command: `nbos ${process.argv.slice(2).join(' ')}`,
+    jobs: numberOf(given, 'jobs') ?? comparisonJobs(source.path, policies.length * seeds),
+    command: commandLine(),
   });
   const where = out === undefined ? '' : `\nreport: ${join(out, 'report.html')}`;
   const isOwned = config.fixed === true || site !== undefined;
@@ -92,8 +86,12 @@ export async function comparePolicies(given: Arguments): Promise<void> {
   printResult(given, text + cullingHint(policies) + where, plainComparison(compared));
 }
 
-async function replicasOf(name: string): Promise<number> {
-  return (await resolvePolicy(name)).policy.defaults.replicas ?? 1;
+/** The default number of workers. It is 0 if one would do, or if only we can read the trace. */
+function comparisonJobs(tracePath: string, runs: number): number {
+  const jobs = Math.min(runs, defaultJobs());
+  const found = statSync(tracePath);
+  const isShared = (found.isFile() || found.isDirectory()) && !/^\/(dev|proc)\//.test(tracePath);
+  return jobs > 1 && isShared ? jobs : 0;
 }
 
 function namesOf(given: Arguments): Names {

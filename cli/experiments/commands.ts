@@ -96,8 +96,7 @@ export function addExperimentCommands(program: Program): void {
       jobs: wholeNumber(
         'jobs',
         [0, MAX_JOBS],
-        'worker processes at once; 0: all runs in this one',
-        { default: '0' },
+        'worker processes at once; 0: all runs in this one (default: one for each core, as memory allows)',
       ),
       out: word('folder of results: CSV files, report.html and a folder for each run'),
       replace: flag('overwrite earlier results in that folder'),

@@ -26,7 +26,8 @@ import { configLayers, reportsAsked } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { summaryText } from '../text/summary.ts';
 import { printImportNotes } from '../trace/actions.ts';
-import { medianModels, noteModelSizes, warnOfModelSize } from '../trace/model-size.ts';
+import { noteModelSizes, warnOfModelSize } from '../trace/model-size.ts';
+import { clusterOptions, siteNote } from '../trace/site.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 import { explainRun } from './explain.ts';
 import type { Explanation } from './explanation.ts';
@@ -38,7 +39,10 @@ export async function simulateOne(given: Arguments): Promise<void> {
   const { policy: named, hash, file } = await resolvePolicy(name, ...layers);
   configFor(named, ...layers);
   const source = sourceOf(given, demandedText(given, 'trace'));
-  const { trace, notes, recordedOn, site } = await loadSource(given, source);
+  const loaded = await loadSource(given, source);
+  const { trace, notes, site } = loaded;
+  const options = clusterOptions(loaded, layers);
+  if (site !== undefined) printNote(given, `note: ${siteNote(site)}`);
   noteModelSizes(given, layers, { trace, site });
   warnOfModelSize(given, layers, site);
   // Print only the trace importer's general notes here. Notes with a `share` (the fraction of the
@@ -47,16 +51,16 @@ export async function simulateOne(given: Arguments): Promise<void> {
     given,
     notes.filter(({ share }) => share === undefined),
   );
-  const policy = name === AUTO.name ? autoPolicy(recordedOn, ...layers) : named;
+  const policy = name === AUTO.name ? autoPolicy(options) : named;
   if (name === AUTO.name) printNote(given, `note: ${autoText(policy.name)}`);
-  // Default to the hosts on which the trace was recorded.
-  const config = configFor(policy, recordedOn, medianModels(site), ...layers);
+  const config = configFor(policy, options);
   const repeated: RunSource = {
     trace: source,
     seed: config.seed,
     resample: false,
     policy: file || policy.name,
     policyHash: hash,
+    options,
   };
   const progress = startProgress(policy.name, { unit: 'cells', quiet: isSet(given, 'quiet') });
   const out = textOf(given, 'out');

@@ -158,7 +158,7 @@ function addPlan(program: Program): void {
       users: flag('answer how many users fit on --hosts'),
       wait: word('with --users: the most that a user may wait in a week (default 2h)'),
       policies: word(
-        'names or files, separated by commas (default: auto,reservation,notebookos, and batch-fcfs or with --users fair; with --trace: auto,culling,culling-saved,reservation,notebookos,plain-sharing)',
+        'names or files, separated by commas (default: auto,reservation,notebookos, and batch-fcfs or with --users fair; with --trace: auto,culling,culling-saved,reservation,notebookos,plain-sharing, and batch queues for a log of jobs)',
       ),
       seeds: wholeNumber('seeds', [1, MAX_SEEDS], 'workloads to try each number of hosts with', {
         default: '5',

@@ -8,13 +8,13 @@ import {
   replayPart,
   whyNotRepeated,
 } from '../../experiments/fidelity/journal.ts';
-import { notebookName, recordedWork } from '../../experiments/fidelity/recorded-trace.ts';
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { JOB_ID, type JobStatus } from '../../live/api/job-types.ts';
 import { plainPath } from '../../live/api/session-path.ts';
 import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
 import { withoutSender } from '../../live/jupyter/notes.ts';
+import { notebookName, recordedWork } from '../../sim/recorded/work.ts';
 import { type Arguments, demandedText, numberOf, textOf } from '../arguments.ts';
 import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
 import { explainFromRecord, recordedHops } from './explanation-from-record.ts';
@@ -173,7 +173,7 @@ async function inReports(folder: string, journal: History, wanted: PastCell) {
   // Try both names that the session can have in the reports: the kernel id, which a gateway uses,
   // and the notebook's name, which `nbos replay` uses.
   const kernel = journal.sessions.find(({ session }) => session === wanted.session)?.id;
-  const names = [kernel, recordedWork(journal).sessions.get(wanted.session)?.id];
+  const names = [kernel, recordedWork([journal]).sessions.get(wanted.session)?.id];
   for (const past of history.cells) {
     const { id } = history.sessions[past.session]!;
     if (past.cell === wanted.cell && past.submittedAt === wanted.submittedAt && names.includes(id))

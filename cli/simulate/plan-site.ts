@@ -4,27 +4,36 @@ import { hostTypesOf } from '../../core/config/config.ts';
 import { formatDuration } from '../../core/config/duration.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import type { Policy } from '../../core/policies/policy.ts';
 import { counted } from '../../core/text.ts';
+import {
+  type FixedCluster,
+  fixedConfig,
+  isOversize,
+  plannedWork,
+} from '../../experiments/capacity/fixed-hosts.ts';
 import { type SiteReport, sitePage, siteText } from '../../experiments/capacity/site-page.ts';
 import {
-  configOf,
+  largestCluster,
   planSite,
   type SitePlan,
   type SiteQuestion,
 } from '../../experiments/capacity/site-plan.ts';
 import { LOCK_OUT_TEXT, parseTarget, type Target } from '../../experiments/capacity/target.ts';
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
-import { fitToCluster } from '../../sim/fit.ts';
+import { defaultJobs } from '../../experiments/run/memory.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
+import { mergeOptions } from '../../sim/run-config.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
 import type { Site } from '../../traces/formats/site.ts';
-import { NoteList, noteText, workOf } from '../../traces/native/notes.ts';
-import type { Trace } from '../../traces/native/trace.ts';
+import { TraceBuilder } from '../../traces/native/build.ts';
+import { TraceCopy } from '../../traces/native/copy.ts';
+import { noteText, workOf } from '../../traces/native/notes.ts';
+import { type ImportNote, jobNames, type Trace } from '../../traces/native/trace.ts';
 import {
   type Arguments,
   commaList,
+  commandLine,
   demandedText,
   interruption,
   isSet,
@@ -35,12 +44,14 @@ import {
 import { configLayers } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { modelSizeText, modelSizeWarning } from '../trace/model-size.ts';
-import { ampleHosts, serversText, siteConfig } from '../trace/site.ts';
+import { ampleHosts, clusterOptions, serversText } from '../trace/site.ts';
 import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const POLICIES = 'auto,culling,culling-saved,reservation,notebookos,plain-sharing';
+/** Further alternatives for a log of batch jobs. They can spread a job over several servers. */
+const JOB_POLICIES = 'batch-fcfs';
 const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
 /** Replaces TARGET where even an idle server misses it, as when most kernels run few cells. */
 const WAIT_TARGET = { ...TARGET, ...parseTarget(`daily_wait_minutes<${TARGET.dailyWaitMinutes}`) };
@@ -60,31 +71,46 @@ export async function planFromExports(given: Arguments): Promise<void> {
   const out = outputFolder(given);
   const wanted = textOf(given, 'target');
   const target = wanted === undefined ? TARGET : parseTarget(wanted);
-  const policies: Policy[] = [];
-  for (const name of commaList('policies', textOf(given, 'policies') ?? POLICIES))
-    policies.push((await resolvePolicy(name, { fixed: true })).policy);
+  const named = textOf(given, 'policies');
+  for (const name of commaList('policies', named ?? POLICIES)) await resolvePolicy(name);
   const layers = await configLayers(given);
   const loaded = await loadSource(given, sourceOf(given, demandedText(given, 'trace')));
   const { site } = loaded;
-  const chosen: PartialConfig = Object.assign({}, loaded.recordedOn, ...layers);
-  const known = siteConfig(site, chosen);
+  const chosen = mergeOptions(loaded.recordedOn, ...layers);
+  const known = clusterOptions(loaded, layers);
+  const owned = demandHosts(known);
+  const { trace, cpuWork } = withoutCpuWork(loaded.trace);
   const config = {
     ...SCENARIOS.fixed,
     ...known,
-    ...(!chosen.hostTypes && ampleHosts(known, loaded.trace)),
+    ...(!chosen.hostTypes && ampleHosts(known, trace)),
   };
-  const usual = configOf({ policy: policies[0]!, config, hosts: demandHosts(known) });
-  const servers = serversOf(usual);
-  const fitting = new NoteList();
-  const trace = fitToCluster(loaded.trace, { container: 'session' }, usual, fitting);
-  if (trace.cells.count === 0)
-    throw new NbosError('trace-empty', `${trace.name}: no GPU was ever busy`, 'Check the metrics.');
+  const isJobLog = jobNames(trace) !== undefined;
+  const names = commaList(
+    'policies',
+    named ?? (isJobLog ? `${POLICIES},${JOB_POLICIES}` : POLICIES),
+  );
+  const clusters: FixedCluster[] = [];
+  for (const name of names)
+    clusters.push({
+      policy: (await resolvePolicy(name, { fixed: true })).policy,
+      config,
+      hosts: owned,
+    });
+  const servers = serversOf(fixedConfig(clusters[0]!));
   const otherWork = otherWorkOf(loaded, servers);
   const [hosts, seeds] = [servers.length - (otherWork?.servers ?? 0), numberOf(given, 'seeds')!];
-  const question = { trace, policies, hosts, config, target, seeds, signal: interruption.signal };
+  const fits = clusters.map((cluster) => fitOf(trace, { ...cluster, hosts }));
+  const refusal = fits.find(isOversize);
+  const main = fits.findIndex((fit) => !isOversize(fit));
+  if (refusal !== undefined && (named !== undefined || main === -1)) throw refusal;
+  const policies = names.filter((_, at) => !isOversize(fits[at]));
+  const usual = fixedConfig(clusters[main]!);
+  const question = { trace, policies, hosts, config, target, seeds };
   const search = (): Promise<SitePlan> => {
     const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
-    return planSite({ ...question, onProgress: bar.update }).finally(bar.end);
+    const options = { jobs: defaultJobs(), signal: interruption.signal, onProgress: bar.update };
+    return planSite(question, options).finally(bar.end);
   };
   let plan = await search();
   const { usefulHosts, dailyWaitMinutes } = plan.policies[0]!;
@@ -93,29 +119,65 @@ export async function planFromExports(given: Arguments): Promise<void> {
     plan = await search();
   }
   const spanMs = site?.spanMs ?? trace.endMs;
-  const notes = [...loaded.notes, ...fitting.list()];
+  const fitNotes = fits.flatMap((fit) => (isOversize(fit) ? [] : fit));
+  const notes = [...loaded.notes, ...fitNotes];
+  const unable = clusters.filter((_, at) => isOversize(fits[at])).map(({ policy }) => policy.name);
+  const oversize = (fits[main] as ImportNote[]).find(({ code }) => code.startsWith('oversize-'));
   const report: SiteReport = {
     ...plan,
     hosts,
     otherWork,
+    oversizeShare: oversize?.share ?? 0,
     target: question.target,
     isLowerBound: (site?.intervalMs ?? 0) > 0,
     spanMs,
     gpuHours: gpuHoursOf(loaded.trace, servers, spanMs),
-    assumptions: assumptionsOf(question, usual, chosen, site),
+    assumptions: [...assumptionsOf(question, usual, chosen, site), ...(cpuWork ? [cpuWork] : [])],
     warnings: [
-      ...notes.filter(({ code }) => !ROUTINE_NOTES.includes(code)).map(noteText),
+      ...(refusal === undefined ? [] : [unableText(unable, refusal)]),
+      ...new Set(notes.filter(({ code }) => !ROUTINE_NOTES.includes(code)).map(noteText)),
       ...doubtsOf(question, spanMs, chosen, site),
     ],
   };
   if (out !== undefined) {
-    const command = `nbos ${process.argv.slice(2).join(' ')}`;
+    const command = commandLine();
     makeFolder(out);
     writeWholeFile(join(out, 'plan.json'), `${JSON.stringify(report, null, 2)}\n`);
     writeWholeFile(join(out, 'report.html'), sitePage(report, command));
   }
   const where = out === undefined ? '' : `\n\nreport: ${join(out, 'report.html')}`;
   printResult(given, siteText(report) + where, report);
+}
+
+/**
+ * Leaves out the sessions that ask for no GPU, such as the jobs of a CPU partition: a site does not
+ * buy GPU servers for them. `cpuWork` says so, if there are any.
+ */
+function withoutCpuWork(whole: Trace): { trace: Trace; cpuWork: string | undefined } {
+  const { sessions, shapes } = whole;
+  const kept = [...sessions.shape.keys()].filter((s) => shapes[sessions.shape[s]!]!.gpuMillis > 0);
+  if (kept.every((s) => sessions.firstCell[s] === sessions.firstCell[s + 1]))
+    throw new NbosError('trace-empty', `${whole.name}: no GPU was ever busy`, 'Check the metrics.');
+  if (kept.length === sessions.count) return { trace: whole, cpuWork: undefined };
+  const copy = new TraceCopy(whole, new TraceBuilder());
+  for (const s of kept) copy.session(s, {});
+  const count = `${sessions.count - kept.length} of ${sessions.count}`;
+  const cpuWork = `Jobs and sessions without a GPU (${count}) run elsewhere, and are left out.`;
+  return { trace: copy.build('', whole.endMs), cpuWork };
+}
+
+/** The notes on fitting the work to a policy's largest cluster, or why that cannot be done. */
+function fitOf(trace: Trace, today: FixedCluster): readonly ImportNote[] | NbosError {
+  try {
+    return plannedWork(trace, largestCluster(today)).notes;
+  } catch (error) {
+    if (isOversize(error)) return error;
+    throw error;
+  }
+}
+
+function unableText(policies: readonly string[], { message }: NbosError): string {
+  return `${policies.join(', ')} cannot run this work, because a kernel stays on one server: ${message}. To size them without such jobs, add --oversize drop.`;
 }
 
 function outputFolder(given: Arguments): string | undefined {

@@ -3,19 +3,22 @@ import { NbosError } from '../../core/errors.ts';
 import { LOCK_OUT_TEXT, parseTarget } from '../../experiments/capacity/target.ts';
 import { APART_TEXT, areApart, tooLittle } from '../../experiments/capacity/too-little.ts';
 import { planUsers, type UsersPlan } from '../../experiments/capacity/users.ts';
+import { defaultJobs } from '../../experiments/run/memory.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
+import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { sessionsByUser } from '../../traces/native/population.ts';
 import {
   type Arguments,
   commaList,
   interruption,
+  isSet,
   numberOf,
-  printNote,
   printResult,
   textOf,
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
+import { startProgress } from '../text/progress.ts';
 import { warnOfModelSize } from '../trace/model-size.ts';
 import { loadRecorded } from './recorded.ts';
 
@@ -40,7 +43,8 @@ export async function planCrowd(given: Arguments): Promise<void> {
   for (const policy of policies) await resolvePolicy(policy);
   const layers = await configLayers(flags);
   warnOfModelSize(given, layers);
-  const { trace, config } = await loadRecorded(given, textOf(given, 'from'));
+  const { trace, options } = await loadRecorded(given, textOf(given, 'from'));
+  const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
   const plans = await planUsers({
     trace,
     policies,
@@ -48,10 +52,11 @@ export async function planCrowd(given: Arguments): Promise<void> {
     target,
     seeds,
     maxWaitHours: waitMs / HOUR_MS,
-    config: Object.assign({}, config, ...layers),
+    config: overrideOptions(options, mergeOptions(...layers)),
     signal: interruption.signal,
-    onProgress: process.stderr.isTTY ? (what) => printNote(given, what) : undefined,
-  });
+    jobs: defaultJobs(),
+    onProgress: bar.update,
+  }).finally(bar.end);
   const recorded = sessionsByUser(trace).length;
   const also = target === undefined ? '' : `, with ${target.text}`;
   const answer = [

@@ -7,20 +7,23 @@ import {
   type Target,
 } from '../../experiments/capacity/target.ts';
 import { APART_TEXT, areApart, tooLittle } from '../../experiments/capacity/too-little.ts';
+import { defaultJobs } from '../../experiments/run/memory.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { minutesText } from '../../sim/record/measures.ts';
+import { mergeOptions, overrideOptions } from '../../sim/run-config.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import {
   type Arguments,
   commaList,
   demandedText,
   interruption,
+  isSet,
   numberOf,
-  printNote,
   printResult,
   textOf,
 } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
+import { startProgress } from '../text/progress.ts';
 import { warnOfModelSize } from '../trace/model-size.ts';
 import { loadRecorded } from './recorded.ts';
 
@@ -35,19 +38,20 @@ export async function planCapacity(given: Arguments): Promise<void> {
   const { hosts: max = 1000, ...flags } = given;
   const layers = await configLayers(flags);
   warnOfModelSize(given, layers);
-  const { trace, config } = await loadRecorded(given, textOf(given, 'from'));
+  const { trace, options } = await loadRecorded(given, textOf(given, 'from'));
   const seeds = numberOf(given, 'seeds')!;
-  const options = Object.assign({}, config, ...layers);
+  const bar = startProgress('planning', { unit: 'searches', quiet: isSet(given, 'quiet') });
   const plans = await planHosts({
     trace,
     policies,
     target,
     seeds,
-    config: options,
+    config: overrideOptions(options, mergeOptions(...layers)),
     max: Number(max),
     signal: interruption.signal,
-    onProgress: process.stderr.isTTY ? (what) => printNote(given, what) : undefined,
-  });
+    jobs: defaultJobs(),
+    onProgress: bar.update,
+  }).finally(bar.end);
   const { count } = trace.sessions;
   const head = `${count} notebooks, ${trace.cells.count} cells in ${formatDuration(trace.endMs)}`;
   const text = [`${head}; target ${target.text}`, '', planText(plans, target, seeds)];

@@ -1,10 +1,11 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { recordedConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
+import { POLICIES } from '../../core/policies/index.ts';
 import { JOURNAL_FILE } from '../../core/record/journal.ts';
-import { workOfHistories } from '../../experiments/capacity/recorded-weeks.ts';
-import { fittedLatencies } from '../../experiments/fidelity/fitted.ts';
+import { fittedLatencies, withoutTransfers } from '../../experiments/fidelity/fitted.ts';
 import { samplesOfRecord } from '../../experiments/fidelity/from-record.ts';
 import {
   historyOf,
@@ -12,34 +13,34 @@ import {
   parseJournal,
   whyNotRepeated,
 } from '../../experiments/fidelity/journal.ts';
-import { loopOf, recordedWork, workloadTrace } from '../../experiments/fidelity/recorded-trace.ts';
+import { clusterOf, sharedMemoryOf } from '../../experiments/fidelity/recorded-site.ts';
 import { readHistory } from '../../experiments/fidelity/run-history.ts';
 import { stepSamples } from '../../experiments/fidelity/step-samples.ts';
 import { AdminClient } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
 import { partsIn } from '../../live/gateway/index.ts';
-import type { Trace } from '../../traces/native/trace.ts';
+import { likeLargestHost } from '../../sim/recorded/gpu-memory.ts';
+import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
+import { recordedWork } from '../../sim/recorded/work.ts';
+import { type Workload, workloadOf } from '../../sim/recorded/workload.ts';
+import { mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { type Arguments, printNote } from '../arguments.ts';
-import { loadSource } from '../trace/source.ts';
-import { sourceIn } from './repeat.ts';
-
-/** A workload taken from a gateway's journal or from a finished run, as input for `nbos plan`. */
-export interface Recorded {
-  readonly trace: Trace;
-  /** simulator options that describe the system on which the trace was recorded */
-  readonly config: PartialConfig;
-}
+import { sourceIn, traceOfRun } from './repeat.ts';
 
 /**
  * Loads a recorded workload as a trace. Without `from`, reads the running system's journal. `from`
  * may be a journal file, a gateway's journal folder, or the folder of a live or simulated run.
  * @throws NbosError file-not-found, journal-invalid, trace-empty, system-not-found
  */
-export async function loadRecorded(given: Arguments, from: string | undefined): Promise<Recorded> {
+export async function loadRecorded(given: Arguments, from: string | undefined): Promise<Workload> {
   if (from !== undefined && !existsSync(from))
     throw new NbosError('file-not-found', `${from}: there is no such file or folder`);
-  if (from !== undefined && isSimulated(from)) return loadSimulated(given, from);
+  if (from !== undefined && isSimulated(from)) {
+    const { trace, options } = await basisOfSimulatedRun(given, from);
+    // A plan is for all the work, also if the run was cut short.
+    return { trace, options: { ...options, untilMs: 0 } };
+  }
   const parts = await (from === undefined ? liveJournal() : parseJournal(textIn(from), from));
   const histories = parts.map(historyOf);
   const uncertain = histories.reduce((sum, history) => sum + history.uncertain, 0);
@@ -49,10 +50,17 @@ export async function loadRecorded(given: Arguments, from: string | undefined): 
       `${uncertain} run times may belong to another cell: after a failure, a journal of version ` +
         '0.1.0 does not always tell which cell ran',
     );
-  const work = workOfHistories(histories);
-  const loop = loopOf(work);
-  const trace = workloadTrace(work, from ?? 'the running system', loop);
-  if (trace === undefined || trace.cells.count === 0)
+  const memories = parts.map((part) =>
+    part.config.gpuSharing === 'managed' && whyNotRepeated(part) === ''
+      ? sharedMemoryOf(part)
+      : undefined,
+  );
+  const recordings = histories.map((each, at) => ({
+    ...each,
+    gpuMemoryMb: memories[at]?.sessionMb,
+  }));
+  const workload = workloadOf(recordedWork(recordings), from ?? 'the running system');
+  if (workload === undefined)
     throw new NbosError('trace-empty', 'nobody has run a cell in what was recorded');
   // Fit the simulator's latencies to the durations measured in the journal part with the most
   // events.
@@ -62,35 +70,49 @@ export async function loadRecorded(given: Arguments, from: string | undefined): 
     printNote(given, `latencies are fitted to the recorded cells alone, because ${why}`);
   const samples = why === '' ? stepSamples(longest) : samplesOfRecord(historyOf(longest));
   const fitted = fittedLatencies(samples);
+  const memory = memories[parts.indexOf(longest)];
+  const { gpusPerHost, gpuSizeMb, hostPricePerHour } = longest.config;
   // A site whose hosts describe themselves has no `gpusPerHost`.
-  const sizes = histories.flatMap(({ hosts }) => hosts.map(({ gpuMillis }) => gpuMillis / 1000));
-  const gpusPerHost = sizes.reduce((a, b) => Math.max(a, b), longest.config.gpusPerHost ?? 0);
-  return {
-    trace,
-    config: { ...sizesOf({ ...longest.config, gpusPerHost }), ...fitted, loop, oversize: 'drop' },
-  };
+  const hosts = [
+    ...parts.flatMap((part) => clusterOf(part).hostTypes ?? []),
+    ...histories.flatMap((each) => each.hosts.map(({ gpuMillis }) => ({ gpus: gpuMillis / 1000 }))),
+    { gpus: gpusPerHost },
+  ];
+  const options = mergeOptions(
+    { gpuSizeMb, hostPricePerHour },
+    likeLargestHost(hosts),
+    fitted,
+    memory ? { ...memory.config, ...withoutTransfers(fitted) } : {},
+    workload.options,
+  );
+  return { trace: workload.trace, options };
 }
 
 /**
- * Loads a simulated run's trace. If the trace file is gone, rebuilds it from the run's cells.csv.
+ * Loads the trace and options of a simulated run. If the trace is gone or has changed, rebuilds it
+ * from the run's cells.csv.
+ * @throws NbosError trace-empty
  */
-async function loadSimulated(given: Arguments, folder: string): Promise<Recorded> {
+export async function basisOfSimulatedRun(given: Arguments, folder: string): Promise<WhatIfBasis> {
   const record = readRun(folder);
-  const config = sizesOf(record['config'] as PartialConfig);
   const source = sourceIn(record['source']);
-  if (source !== undefined && (!('path' in source.trace) || existsSync(source.trace.path)))
-    return { trace: (await loadSource(given, source.trace, source)).trace, config };
-  const work = recordedWork(await readHistory(folder));
-  const loop = loopOf(work);
-  const trace = workloadTrace(work, folder, loop);
-  if (trace === undefined || trace.cells.count === 0)
+  const policy = source?.policy ?? String(record['policy']);
+  const config = recordedConfig(record['config'] as PartialConfig);
+  const options = source?.options ?? nonDefaultOptions(config, POLICIES[policy]);
+  const history = await readHistory(folder);
+  const about = { policy, epochMs: history.epochMs, recorded: history.summary };
+  const trace = source ? await traceOfRun(given, record, source) : 'it names no trace';
+  if (typeof trace !== 'string') return { trace, options, ...about };
+  const workload = workloadOf(recordedWork([history]), folder);
+  if (workload === undefined)
     throw new NbosError(
       'trace-empty',
-      `${folder}: its trace is gone, and it has recorded no cells`,
+      `${folder}: ${trace}, and it has recorded no cells`,
       'Name a run that has a cells.csv.',
     );
-  printNote(given, `the trace of ${folder} is gone: the workload is that of its cells.csv`);
-  return { trace, config: { ...config, loop } };
+  const note = `the workload is that of the cells.csv of ${folder}, because ${trace}`;
+  printNote(given, note);
+  return { trace: workload.trace, options: { ...options, ...workload.options }, ...about, note };
 }
 
 function longer(a: JournalPart, b: JournalPart): JournalPart {
@@ -124,11 +146,4 @@ function textIn(path: string): string {
 /** Drops the incomplete last line that a killed gateway may have left in a journal file. */
 function wholeLines(text: string): string {
   return text.slice(0, text.lastIndexOf('\n') + 1);
-}
-
-function sizesOf({ gpusPerHost, hostPricePerHour }: PartialConfig): PartialConfig {
-  return {
-    ...(gpusPerHost === undefined ? {} : { gpusPerHost }),
-    ...(hostPricePerHour === undefined ? {} : { hostPricePerHour }),
-  };
 }

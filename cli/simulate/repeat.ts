@@ -18,7 +18,7 @@ import { withoutRemovedOptionsAloud } from '../../traces/files/removed-options.t
 import { withoutGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { NoteList } from '../../traces/native/notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
-import { readRun } from '../../traces/runs/run-folder.ts';
+import { type RunRecord, readRun } from '../../traces/runs/run-folder.ts';
 import { type Arguments, interruption, isSet, textOf } from '../arguments.ts';
 import { startProgress } from '../text/progress.ts';
 import { loadSource } from '../trace/source.ts';
@@ -42,28 +42,40 @@ export async function repeatable(
   const record = readRun(folder);
   const source = sourceIn(record['source']);
   if (source === undefined) return 'its run.json does not name its trace and policy';
-  const moved = textOf(given, 'trace');
-  const spec = moved === undefined ? source.trace : { ...source.trace, path: moved };
-  let what = 'policy cannot be loaded';
   try {
     const { policy, hash } = await resolvePolicy(source.policy);
     if (hash !== source.policyHash) return `${source.policy} has changed since the run`;
     const stored = withoutRemovedOptionsAloud(folder, record['config'] as object);
     const config = configFor(policy, BEFORE_THESE_OPTIONS, stored as PartialConfig);
-    what = 'trace cannot be read';
-    const { trace: loaded } = await loadSource(given, spec, source);
-    const traceHash = (record['trace'] as { hash?: string } | undefined)?.hash;
-    const whole = loaded.hash === traceHash ? loaded : withoutGpuMemory(loaded);
-    if (whole.hash !== traceHash)
-      return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
+    const whole = await traceOfRun(given, record, source);
+    if (typeof whole === 'string') return whole;
     // Drop or resize sessions that are too large for the cluster, as the original run did, so that
     // session indices match those of that run.
     const trace = fitToCluster(whole, policy, config, new NoteList());
     return { trace, policy, policyName: source.policy, config };
   } catch (error) {
     if (!(error instanceof NbosError) || error.code === 'interrupted') throw error;
-    const hint = what.startsWith('trace') ? '; --trace names its new place' : '';
-    return `its ${what} (${error.message}${hint})`;
+    return `its policy cannot be loaded (${error.message})`;
+  }
+}
+
+/** Loads the whole trace of a simulated run, or returns the reason why it cannot. */
+export async function traceOfRun(
+  given: Arguments,
+  record: RunRecord,
+  source: RunSource,
+): Promise<Trace | string> {
+  const moved = textOf(given, 'trace');
+  const spec = moved === undefined ? source.trace : { ...source.trace, path: moved };
+  try {
+    const { trace: loaded } = await loadSource(given, spec, source);
+    const traceHash = (record['trace'] as { hash?: string } | undefined)?.hash;
+    const whole = loaded.hash === traceHash ? loaded : withoutGpuMemory(loaded);
+    if (whole.hash === traceHash) return whole;
+    return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
+  } catch (error) {
+    if (!(error instanceof NbosError) || error.code === 'interrupted') throw error;
+    return `its trace cannot be read (${error.message}; --trace names its new place)`;
   }
 }
 

@@ -16,6 +16,7 @@ import { simulate } from '../../sim/simulate.ts';
 import { type Arguments, demandedText } from '../arguments.ts';
 import { configLayers } from '../run-flags.ts';
 import { printImportNotes } from '../trace/actions.ts';
+import { clusterOptions } from '../trace/site.ts';
 import { loadSource, sourceOf } from '../trace/source.ts';
 
 const MAX_WAITING = 100;
@@ -31,15 +32,13 @@ export async function stepThrough(given: Arguments): Promise<void> {
   for (const signal of ['SIGINT', 'SIGTERM']) process.removeAllListeners(signal);
   const layers = await configLayers(given);
   const source = sourceOf(given, demandedText(given, 'trace'));
-  const { trace, notes, recordedOn } = await loadSource(given, source);
+  const loaded = await loadSource(given, source);
+  const { trace, notes } = loaded;
+  const options = clusterOptions(loaded, layers);
   printImportNotes(given, notes);
-  const { policy: base } = await resolvePolicy(
-    demandedText(given, 'policy'),
-    recordedOn,
-    ...layers,
-  );
+  const { policy: base } = await resolvePolicy(demandedText(given, 'policy'), options);
   const sharesGpus = base.container === 'session';
-  if (sharesGpus && configFor(base, recordedOn, ...layers).gpuSharing !== 'managed')
+  if (sharesGpus && configFor(base, options).gpuSharing !== 'managed')
     throw new NbosError(
       'usage',
       `--policy: ${base.name} places kernels, not cells`,
@@ -77,12 +76,12 @@ export async function stepThrough(given: Arguments): Promise<void> {
   const policy: Policy = {
     ...base,
     ...(sharesGpus ? { gpu } : { place }),
-    onCell(cell, state, options) {
+    onCell(cell, state, own) {
       completed.push(cell);
-      base.onCell?.(cell, state, options);
+      base.onCell?.(cell, state, own);
     },
   };
-  const config = configFor(policy, recordedOn, ...layers);
+  const config = configFor(policy, options);
   const result = await simulate({ trace, policy: noteForesight(policy, base), config });
   printImportNotes(given, result.notes);
   send({ type: 'done', completed, summary: result.summary, warnings: result.warnings });

@@ -3,14 +3,27 @@ import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { counted } from '../../core/text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
+import { mergeOptions } from '../../sim/run-config.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { medianModels, namedGpuGb } from './model-size.ts';
+import type { SourcedTrace } from './source.ts';
 
 /**
- * Simulator options derived from a site's GPU metrics, overridden by the user's options (`chosen`).
+ * The options with which every command simulates a trace: the cluster on which it was recorded, as
+ * far as its files tell, overridden by the user's `layers`.
  */
-export function siteConfig(site: Site | undefined, chosen: PartialConfig): PartialConfig {
+export function clusterOptions(
+  { trace, site, recordedOn }: SourcedTrace,
+  layers: readonly PartialConfig[],
+): PartialConfig {
+  const chosen = mergeOptions(recordedOn, ...layers);
+  const options = siteConfig(site, chosen);
+  if (site === undefined || chosen.hostTypes !== undefined) return options;
+  return { ...options, ...ampleHosts(options, trace) };
+}
+
+function siteConfig(site: Site | undefined, chosen: PartialConfig): PartialConfig {
   const { servers = [] } = site ?? {};
   const hasServers = servers.length > 0 && chosen.hostTypes === undefined;
   const sizesGb = namedGpuGb(site);

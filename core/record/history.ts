@@ -90,6 +90,8 @@ export interface PastCell extends FinishedExecution {
   status: 'completed' | 'aborted' | 'rejected' | 'unfinished' | 'unknown';
   /** when the cell was answered, in ms on the run's clock; -1 if no answer was recorded */
   endedAt: number;
+  /** the run time without slowdown by neighbours or hosts, which only a run's reports have */
+  readonly durationMs?: number;
 }
 
 /**

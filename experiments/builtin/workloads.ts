@@ -1,4 +1,5 @@
 import { basename } from 'node:path';
+import { quote } from 'shlex';
 import type { ScenarioName } from '../../sim/scenarios.ts';
 import type { OptionSet, PolicyEntry, TraceEntry } from '../matrix/matrix.ts';
 import type { TraceChanges, TraceSpec } from '../matrix/trace-source.ts';
@@ -113,7 +114,7 @@ export function cutTraces(options: StudyOptions): TraceEntry[] {
 /** The command that repeats a study. */
 export function commandOf(name: string, { trace, seeds }: StudyOptions): string {
   const parts = ['nbos experiment run', name];
-  if (trace !== undefined) parts.push('--trace', trace);
+  if (trace !== undefined) parts.push('--trace', quote(trace));
   if (seeds !== undefined) parts.push('--seeds', String(seeds));
   return parts.join(' ');
 }

@@ -1,16 +1,17 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { resolvePolicy } from '../../sim/policy-file.ts';
 import { delayMinutes } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
-import { simulate } from '../../sim/simulate.ts';
 import { oracleOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
 import { resample } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { fixedConfig, plannedWork, simulateFixed } from './fixed-hosts.ts';
+import { runSearches, type Search, type SearchOptions } from './searches.ts';
 import { isMet, type Target } from './target.ts';
 
 /** Options of `planHosts`, which finds the smallest cluster that meets a service-level target. */
-export interface PlanOptions {
+export interface PlanOptions extends SearchOptions {
   readonly trace: Trace;
   /** names of built-in policies, or paths of policy files */
   readonly policies: readonly string[];
@@ -24,8 +25,6 @@ export interface PlanOptions {
   readonly seeds: number;
   /** the largest cluster size, in hosts, that the search may simulate */
   readonly max: number;
-  readonly signal?: AbortSignal | undefined;
-  readonly onProgress?: ((what: string) => void) | undefined;
 }
 
 /** How many hosts a policy needs. */
@@ -54,7 +53,8 @@ export interface Plan {
 }
 
 interface Result {
-  readonly summary: Summary;
+  /** undefined if the hosts are too few for some job */
+  readonly summary: Summary | undefined;
   readonly isMet: boolean;
 }
 
@@ -64,33 +64,35 @@ const HOURS_A_WEEK = 168;
  * Finds, for each policy, the smallest fixed cluster that meets a target. Uses binary search, on
  * the assumption that more hosts never do worse.
  */
-export async function planHosts(options: PlanOptions): Promise<Plan[]> {
-  const { trace, seeds, policies } = options;
-  const traces = Array.from({ length: seeds }, (_, at) => (at === 0 ? trace : resample(trace, at)));
-  const plans: Plan[] = [];
-  for (const policy of policies) plans.push(await planOf(policy, traces, options));
-  return plans;
+export function planHosts(options: PlanOptions): Promise<Plan[]> {
+  const { policies, jobs, signal, onProgress, ...question } = options;
+  const questions = policies.map((policy) => ({ ...question, policy }));
+  return runSearches(HOSTS_SEARCH, questions, options);
 }
 
-async function planOf(name: string, traces: readonly Trace[], options: PlanOptions): Promise<Plan> {
-  const { policy } = await resolvePolicy(name, { fixed: true });
-  const { target, signal, onProgress } = options;
-  const usual = configFor(policy, options.config);
+type HostsQuestion = Omit<PlanOptions, 'policies' | keyof SearchOptions> & { policy: string };
+
+export const HOSTS_SEARCH: Search<HostsQuestion, Plan> = { name: 'hosts', perform: planOf };
+
+async function planOf(options: HostsQuestion, signal?: AbortSignal): Promise<Plan> {
+  const { policy } = await resolvePolicy(options.policy, { fixed: true });
+  const { target, seeds, max, config } = options;
+  const usual = fixedConfig({ policy, config, hosts: Number.MAX_SAFE_INTEGER });
   const min = policy.container === 'session' ? usual.replicas : 1;
+  const { trace } = plannedWork(options.trace, { policy, config, hosts: max });
+  const traces = Array.from({ length: seeds }, (_, at) => (at === 0 ? trace : resample(trace, at)));
   const results = new Map<string, Result>();
   const run = async (hosts: number, at: number): Promise<Result> => {
     const key = `${hosts} ${at}`;
     const known = results.get(key);
     if (known !== undefined) return known;
-    onProgress?.(`${policy.name} with ${hosts} hosts`);
-    const seed = usual.seed + at;
-    const config = configFor(policy, options.config, { hosts, fixed: true, seed });
-    const { summary, warnings } = await simulate({ trace: traces[at]!, policy, config, signal });
+    const cluster = { policy, config: { ...config, seed: usual.seed + at }, hosts };
+    const { summary, warnings = [] } = (await simulateFixed(traces[at]!, cluster, signal)) ?? {};
     // A simulator warning counts as missing the target: it means that work never ended, or that
     // notebooks had to wait for others to close.
-    const result = { summary, isMet: warnings.length === 0 && isMet(target, summary) };
-    results.set(key, result);
-    return result;
+    const isGood = summary !== undefined && warnings.length === 0 && isMet(target, summary);
+    results.set(key, { summary, isMet: isGood });
+    return results.get(key)!;
   };
   const isEnough = async (hosts: number): Promise<boolean> => {
     for (const at of traces.keys()) if (!(await run(hosts, at)).isMet) return false;
@@ -100,13 +102,14 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
     Promise.all(Array.from(traces.keys(), (at) => run(hosts, at)));
 
   const hosts = await fewest(min, firstGuess(traces[0]!, usual.gpusPerHost), options, isEnough);
-  const found = await all(hosts ?? options.max);
-  const values = found.map(({ summary }) => Number(summary[target.column]));
+  // Every job fits these hosts, or else the most, so each run has a summary.
+  const found = (await all(hosts ?? max)).map(({ summary }) => summary!);
+  const values = found.map((summary) => Number(summary[target.column]));
   const isMin = hosts === undefined || hosts === min;
   const less = isMin ? undefined : await all(hosts - 1);
-  const { cost, host_hours: hours } = found[0]!.summary;
+  const { cost, host_hours: hours } = found[0]!;
   const worst = (of: '' | 'worst_user_'): number =>
-    Math.max(...found.map(({ summary }) => delayMinutes(summary, of)));
+    Math.max(...found.map((summary) => delayMinutes(summary, of)));
   return {
     policy: policy.name,
     hosts,
@@ -114,7 +117,7 @@ async function planOf(name: string, traces: readonly Trace[], options: PlanOptio
     withOneLess: less?.filter((each) => each.isMet).length,
     dailyWaitMinutes: worst(''),
     worstUserDailyWaitMinutes: worst('worst_user_'),
-    weeklyCost: (Number(cost) / Number(hours)) * HOURS_A_WEEK * (hosts ?? options.max),
+    weeklyCost: (Number(cost) / Number(hours)) * HOURS_A_WEEK * (hosts ?? max),
   };
 }
 

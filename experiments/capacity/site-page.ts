@@ -6,7 +6,7 @@ import { percentText } from '../../traces/native/notes.ts';
 import { escapeText } from '../figures/index.ts';
 import type { Table } from '../report/findings.ts';
 import { htmlDocument, tableHtml } from '../report/page.ts';
-import type { PolicySizing, SitePlan, Sizing } from './site-plan.ts';
+import { MAX_GROWTH, type PolicySizing, type SitePlan, type Sizing } from './site-plan.ts';
 import type { Target } from './target.ts';
 import { APART_TEXT } from './too-little.ts';
 
@@ -18,6 +18,8 @@ export interface SiteReport extends SitePlan {
   readonly otherWork:
     | { gpus: number; gpuHours: number; servers: number; isCovered: boolean }
     | undefined;
+  /** share of the GPU-hours that --oversize has dropped or clipped for the first policy */
+  readonly oversizeShare: number;
   readonly target: Target;
   /** true if the cells come from periodic samples, which miss short cells and their waits */
   readonly isLowerBound: boolean;
@@ -35,6 +37,7 @@ const LABELS = new Map([
   ['fair', 'Whole GPUs in turns (policy fair)'],
   ['shared', 'NotebookOS'],
   ['plain-sharing', 'Plain sharing'],
+  ['batch-fcfs', 'A batch queue (policy batch-fcfs)'],
   ['culling', 'Stopping idle notebooks'],
   ['culling-saved', 'Saving and stopping idle notebooks'],
   ['reservation', 'Reserving GPUs for each notebook'],
@@ -61,7 +64,7 @@ function needText(sizing: Sizing, { hosts: owned, isLowerBound }: SiteReport): s
   const delay = `a user waits ${minutesText(sizing.dailyWaitMinutes)} minutes a day, the worst-off user ${minutesText(sizing.worstUserDailyWaitMinutes)}, and 99 % of the cells start within ${within(sizing.delayP99Ms)}`;
   const floor =
     sizing.usefulHosts === undefined
-      ? ''
+      ? ` The search stops at ${MAX_GROWTH} times your servers (--hosts), or at the limits of hostTypes.`
       : ` Beyond ${counted(sizing.usefulHosts, 'server')}, more hardly help: starting kernels and loading models take that long. Try a looser --target.`;
   if (!sizing.isMet) return `${label} misses the target even on ${servers}: ${delay}.${floor}`;
   const need =
@@ -69,6 +72,11 @@ function needText(sizing: Sizing, { hosts: owned, isLowerBound }: SiteReport): s
   const losses = counted(sizing.stateLosses, 'time');
   const cost = sizing.stateLosses > 0 ? ` Users lose their variables ${losses}.` : '';
   return `${label} needs ${isLowerBound ? 'at least ' : ''}${need}: ${delay}.${cost}`;
+}
+
+function oversizeText({ oversizeShare }: SiteReport): string {
+  if (oversizeShare === 0) return '';
+  return `This plan leaves out ${percentText(oversizeShare)} of the GPU-hours, which no server can hold, so the real need is higher. `;
 }
 
 function otherWorkText({ otherWork, hosts }: SiteReport): string {
@@ -99,7 +107,7 @@ function answerOf(report: SiteReport): string[] {
           `As new sites run it, ${needText(shared, report)}`,
           `The rest of this page is for the policy ${main.name}. ${needText(main, report)}`,
         ];
-  const sentences = [otherWorkText(report) + first, ...others];
+  const sentences = [oversizeText(report) + otherWorkText(report) + first, ...others];
   if (report.isLowerBound) sentences.push(LOWER_BOUND);
   if (main.moreUsers !== null)
     sentences.push(

@@ -1,20 +1,20 @@
 import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import type { Config, PartialConfig } from '../../core/config/options.ts';
-import type { Policy } from '../../core/policies/policy.ts';
-import { configFor } from '../../sim/policy-file.ts';
+import { resolvePolicy } from '../../sim/policy-file.ts';
 import { delayMinutes } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
-import { simulate } from '../../sim/simulate.ts';
 import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { type FixedCluster, fixedConfig, plannedWork, simulateFixed } from './fixed-hosts.ts';
 import { fewest } from './plan.ts';
+import { runSearches, type Search, type SearchOptions } from './searches.ts';
 import { isMet, parseTarget, type Target } from './target.ts';
 import { areApart } from './too-little.ts';
 import { maxThatFit } from './users.ts';
 
 /** The capacity searches try at most this multiple of the site's current servers and users. */
-const MAX_GROWTH = 5;
+export const MAX_GROWTH = 5;
 const DAY_MS = 86_400_000;
 /**
  * When searching for how many more users fit on a cluster, the longest total wait of any user may
@@ -26,15 +26,13 @@ const EXTRA_HOURS_PER_MS = 2 / (7 * DAY_MS);
 /** The input of `planSite`: a site's workload, its current servers and the service-level target. */
 export interface SiteQuestion {
   readonly trace: Trace;
-  /** the first policy is the one to plan for; the others are shown as alternatives */
-  readonly policies: readonly Policy[];
+  /** names or files; the first is the one to plan for, and the others are shown as alternatives */
+  readonly policies: readonly string[];
   /** number of servers that the site has today */
   readonly hosts: number;
   readonly config: PartialConfig;
   readonly target: Target;
   readonly seeds: number;
-  readonly signal?: AbortSignal | undefined;
-  readonly onProgress?: ((done: number, total: number) => void) | undefined;
 }
 
 /**
@@ -85,9 +83,17 @@ export interface SitePlan {
   readonly variations: readonly Sizing[];
 }
 
-interface Trial extends SiteQuestion {
-  readonly policy: Policy;
-  readonly moreUsers: number;
+/** One search of a site's plan: for a policy, or for the first policy under a changed assumption. */
+interface SiteSearch extends Omit<SiteQuestion, 'policies'> {
+  readonly policy: string;
+  readonly variation?: Variation;
+}
+
+interface Variation {
+  readonly name: string;
+  readonly moreUsers?: number;
+  readonly modelFactor?: number;
+  readonly config?: PartialConfig;
 }
 
 /**
@@ -108,130 +114,171 @@ export function serverOptions(servers: readonly number[], prices: PartialConfig)
  * Finds how many servers a site needs and how many users it can add, under each policy, and how the
  * number of servers changes with the assumptions.
  */
-export async function planSite(question: SiteQuestion): Promise<SitePlan> {
+export async function planSite(question: SiteQuestion, options: SearchOptions): Promise<SitePlan> {
+  const { policies, ...asked } = question;
   const users = sessionsByUser(question.trace).length;
-  const limit = (MAX_GROWTH - 1) * users;
-  const trials = question.policies.map((policy) => ({ ...question, policy, moreUsers: 0 }));
-  const policies: PolicySizing[] = [];
-  const variations: Sizing[] = [];
   const isApart = areApart(question.trace);
-  const varied = variationsOf(trials[0]!, users).filter(
-    ([, { moreUsers }]) => !isApart || moreUsers === 0,
+  const { policy } = await resolvePolicy(policies[0]!, { fixed: true });
+  const variations = variationsOf(fixedConfig({ ...asked, policy }), users).filter(
+    ({ moreUsers }) => !isApart || moreUsers === undefined,
   );
-  const report = (): void =>
-    question.onProgress?.(policies.length + variations.length, trials.length + varied.length);
-  for (const trial of trials) {
-    report();
-    let worstHours = 0;
-    for await (const summary of runs(trial, question.hosts))
-      worstHours = Math.max(worstHours, Number(summary['worst_user_waited_hours']));
-    // Also limit the longest total wait of any user. A user who never gets GPUs is stuck on one
-    // cell, and one slow cell hardly changes a delay percentile over all cells.
-    const maxHours = worstHours + EXTRA_HOURS_PER_MS * Math.max(DAY_MS, question.trace.endMs);
-    const fits = (moreUsers: number): Promise<boolean> =>
-      meetsTarget({ ...trial, moreUsers }, question.hosts, maxHours);
-    const moreUsers = !isApart && (await fits(0)) ? await maxThatFit(users, limit, fits) : null;
-    const sizing = await size(trial.policy.name, trial);
-    policies.push({ ...sizing, moreUsers, isAtLimit: moreUsers === limit });
-  }
-  for (const [name, trial] of varied) {
-    report();
-    variations.push(await size(name, trial));
-  }
-  return { users, isApart, policies, variations };
+  const searches = [
+    ...policies.map((each) => ({ ...asked, policy: each })),
+    ...variations.map((variation) => ({ ...asked, policy: policies[0]!, variation })),
+  ];
+  const sizings = await runSearches(SITE_SEARCH, searches, options);
+  return {
+    users,
+    isApart,
+    policies: sizings.slice(0, policies.length) as PolicySizing[],
+    variations: sizings.slice(policies.length),
+  };
 }
 
-function variationsOf(trial: Trial, users: number): [name: string, trial: Trial][] {
-  const usual = configOf(trial);
-  const changed = (config: PartialConfig): Trial => ({
-    ...trial,
-    config: { ...trial.config, ...config },
-  });
-  const models = (factor: number): Trial => ({
-    ...changed({
+export const SITE_SEARCH: Search<SiteSearch, Sizing | PolicySizing> = {
+  name: 'site',
+  async perform(search, signal) {
+    const { policy } = await resolvePolicy(search.policy, { fixed: true });
+    const trials = new Trials({ ...search, policy }, search, signal);
+    if (search.variation !== undefined) return size(search.variation.name, search, trials);
+    const room = await roomForUsers(search, trials);
+    return { ...(await size(policy.name, search, trials)), ...room };
+  },
+};
+
+function variationsOf(usual: Config, users: number): Variation[] {
+  const models = (name: string, factor: number): Variation => ({
+    name,
+    modelFactor: factor,
+    config: {
       modelSizesFrom: usual.modelSizesFrom,
       stateMedianMb: factor * usual.stateMedianMb,
       modelSizesMb: Object.fromEntries(
-        Object.entries(usual.modelSizesMb).map(([name, mb]) => [name, factor * mb]),
+        Object.entries(usual.modelSizesMb).map(([model, mb]) => [model, factor * mb]),
       ),
-    }),
-    trace: scaleGpuMemory(trial.trace, factor),
+    },
   });
-  const slowStore = changed({
+  const slowStore = {
     storeReadMbPerS: usual.storeReadMbPerS / 4,
     storeWriteMbPerS: usual.storeWriteMbPerS / 4,
-  });
-  const variations: [string, Trial][] = [
-    ['50 % more users', { ...trial, moreUsers: Math.ceil(users / 2) }],
-    ['twice as many users', { ...trial, moreUsers: users }],
-    ['models a quarter as large', models(1 / 4)],
-    ['models four times as large', models(4)],
-    ['storage a quarter as fast', slowStore],
-    ['the driver cannot park idle processes', changed({ parking: false })],
+  };
+  return [
+    { name: '50 % more users', moreUsers: Math.ceil(users / 2) },
+    { name: 'twice as many users', moreUsers: users },
+    models('models a quarter as large', 1 / 4),
+    models('models four times as large', 4),
+    { name: 'storage a quarter as fast', config: slowStore },
+    { name: 'the driver cannot park idle processes', config: { parking: false } },
+    ...(usual.replicas > 1 ? [{ name: 'no standby replicas', config: { replicas: 1 } }] : []),
   ];
-  if (usual.replicas > 1) variations.push(['no standby replicas', changed({ replicas: 1 })]);
-  return variations;
 }
 
-/**
- * The simulator configuration for a policy on a fixed cluster. If the site has fewer servers than
- * the policy wants replicas, each kernel gets a single replica.
- */
-export function configOf(trial: Pick<Trial, 'policy' | 'config' | 'hosts'>): Config {
-  const { policy, config, hosts } = trial;
-  const { replicas } = resolveConfig(policy.defaults, config);
-  const canReplicate = policy.replicated && replicas <= hosts;
-  return configFor(policy, config, { hosts, fixed: true, replicas: canReplicate ? replicas : 1 });
+/** The largest cluster that the searches for a site try. */
+export function largestCluster(today: FixedCluster): FixedCluster {
+  const { hostTypes } = fixedConfig(today);
+  const allowed = hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) || Infinity;
+  return { ...today, hosts: Math.min(allowed, MAX_GROWTH * today.hosts) };
 }
 
-async function* runs(trial: Trial, hosts: number): AsyncGenerator<Summary> {
-  const { policy, moreUsers, signal } = trial;
-  const usual = configOf(trial);
-  for (let seed = usual.seed; seed < usual.seed + trial.seeds; seed++) {
-    const trace = withMoreUsers(trial.trace, moreUsers, seed);
-    yield (await simulate({ trace, policy, config: { ...usual, hosts, seed }, signal })).summary;
+/** The simulations of one search. Each is run once, however often the search asks for it. */
+class Trials {
+  /** Kernels keep the replicas that today's servers allow them, on any number of servers. */
+  readonly replicas: number;
+  readonly maxHosts: number;
+  readonly #cluster: FixedCluster;
+  readonly #trace: Trace;
+  readonly #seeds: readonly number[];
+  readonly #addedUsers: number;
+  readonly #signal: AbortSignal | undefined;
+  readonly #summaries = new Map<string, Summary | undefined>();
+
+  constructor(today: FixedCluster, { trace, seeds, variation }: SiteSearch, signal?: AbortSignal) {
+    const config = { ...today.config, ...variation?.config };
+    const { replicas, seed } = fixedConfig({ ...today, config });
+    this.replicas = replicas;
+    this.#cluster = largestCluster({ ...today, config: { ...config, replicas } });
+    this.maxHosts = this.#cluster.hosts;
+    const factor = variation?.modelFactor;
+    const scaled = factor === undefined ? trace : scaleGpuMemory(trace, factor);
+    this.#trace = plannedWork(scaled, this.#cluster).trace;
+    this.#seeds = Array.from({ length: seeds }, (_, at) => seed + at);
+    this.#addedUsers = variation?.moreUsers ?? 0;
+    this.#signal = signal;
+  }
+
+  /** Whether every seed's run is good. Stops at the first that is not. */
+  async every(hosts: number, isGood: (run: Summary) => boolean, moreUsers = 0): Promise<boolean> {
+    for (const seed of this.#seeds) {
+      const summary = await this.#run(hosts, seed, moreUsers);
+      if (summary === undefined || Number(summary['rejected']) > 0 || !isGood(summary))
+        return false;
+    }
+    return true;
+  }
+
+  /** The runs of all seeds; none if the hosts are too few for some job. */
+  async all(hosts: number): Promise<Summary[]> {
+    const summaries: (Summary | undefined)[] = [];
+    for (const seed of this.#seeds) summaries.push(await this.#run(hosts, seed, 0));
+    return summaries.filter((summary) => summary !== undefined);
+  }
+
+  async #run(hosts: number, seed: number, moreUsers: number): Promise<Summary | undefined> {
+    const key = `${hosts} ${seed} ${moreUsers}`;
+    if (!this.#summaries.has(key)) {
+      const trace = withMoreUsers(this.#trace, this.#addedUsers + moreUsers, seed);
+      const cluster = { ...this.#cluster, config: { ...this.#cluster.config, seed }, hosts };
+      this.#summaries.set(key, (await simulateFixed(trace, cluster, this.#signal))?.summary);
+    }
+    return this.#summaries.get(key);
   }
 }
 
-async function meetsTarget(trial: Trial, hosts: number, maxHours = Infinity): Promise<boolean> {
-  for await (const summary of runs(trial, hosts))
-    if (
-      !isMet(trial.target, summary) ||
-      Number(summary['rejected']) > 0 ||
-      Number(summary['worst_user_waited_hours']) > maxHours
-    )
-      return false;
-  return true;
+function worstOf(summaries: readonly Summary[], column: string): number {
+  return summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
 }
 
-async function size(name: string, trial: Trial): Promise<Sizing> {
-  const { replicas, hostTypes } = configOf(trial);
-  const allowed = hostTypes.reduce((sum, { maxHosts }) => sum + maxHosts, 0) || Infinity;
-  const maximum = Math.min(allowed, MAX_GROWTH * trial.hosts);
-  const hosts = await fewest(replicas, trial.hosts, { max: maximum }, (count) =>
-    meetsTarget(trial, count),
-  );
-  const summaries: Summary[] = [];
-  for await (const summary of runs(trial, hosts ?? maximum)) summaries.push(summary);
-  const worst = (column: string): number =>
-    summaries.reduce((max, summary) => Math.max(max, Number(summary[column])), 0);
+async function roomForUsers(
+  { trace, hosts, target }: SiteSearch,
+  trials: Trials,
+): Promise<Pick<PolicySizing, 'moreUsers' | 'isAtLimit'>> {
+  if (areApart(trace) || !(await trials.every(hosts, (run) => isMet(target, run))))
+    return { moreUsers: null, isAtLimit: false };
+  // Also limit the longest total wait of any user. A user who never gets GPUs is stuck on one
+  // cell, and one slow cell hardly changes a delay percentile over all cells.
+  const worstHours = worstOf(await trials.all(hosts), 'worst_user_waited_hours');
+  const maxHours = worstHours + EXTRA_HOURS_PER_MS * Math.max(DAY_MS, trace.endMs);
+  const isGood = (run: Summary): boolean =>
+    isMet(target, run) && Number(run['worst_user_waited_hours']) <= maxHours;
+  const users = sessionsByUser(trace).length;
+  const limit = (MAX_GROWTH - 1) * users;
+  const moreUsers = await maxThatFit(users, limit, (more) => trials.every(hosts, isGood, more));
+  return { moreUsers, isAtLimit: moreUsers === limit };
+}
+
+async function size(name: string, search: SiteSearch, trials: Trials): Promise<Sizing> {
+  const { replicas, maxHosts } = trials;
+  const fewestFor = (target: Target): Promise<number | undefined> =>
+    fewest(replicas, search.hosts, { max: maxHosts }, (count) =>
+      trials.every(count, (run) => isMet(target, run)),
+    );
+  const hosts = await fewestFor(search.target);
+  const summaries = await trials.all(hosts ?? maxHosts);
+  const worst = (column: string): number => worstOf(summaries, column);
   const dailyWaitMinutes = Math.max(...summaries.map((each) => delayMinutes(each)));
-  const target = {
+  const nearlyAsGood = {
     ...parseTarget(`delay.p99<${Math.ceil(1.1 * (worst('delay_p99_ms') || 0)) + 1}ms`),
     dailyWaitMinutes: 1.1 * dailyWaitMinutes + 1,
   };
-  const isAsGood = (count: number): Promise<boolean> => meetsTarget({ ...trial, target }, count);
-  const useful =
-    hosts === undefined
-      ? await fewest(replicas, trial.hosts, { max: maximum }, isAsGood)
-      : undefined;
+  const useful = hosts === undefined ? await fewestFor(nearlyAsGood) : undefined;
+  const hasRoom = summaries.every((each) => Number(each['immediate_share']) > 0.99);
   return {
     name,
     // Report that more servers do not help only if the delay levels off well below the largest size
-    // tried. Otherwise the target may still be missed for lack of servers.
-    ...(useful !== undefined && useful <= maximum / 2 && { usefulHosts: useful }),
+    // tried, or if hardly a cell waits for GPUs there. Otherwise servers may still be lacking.
+    ...(useful !== undefined && (useful <= maxHosts / 2 || hasRoom) && { usefulHosts: useful }),
     isMet: hosts !== undefined,
-    hosts: hosts ?? maximum,
+    hosts: hosts ?? maxHosts,
     replicas,
     delayP99Ms: worst('delay_p99_ms'),
     dailyWaitMinutes,

@@ -1,13 +1,14 @@
 import type { PartialConfig } from '../../core/config/options.ts';
-import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
+import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { Summary } from '../../sim/record/summary.ts';
-import { simulate } from '../../sim/simulate.ts';
 import { population, sessionsByUser } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
+import { type FixedCluster, fixedConfig, plannedWork, simulateFixed } from './fixed-hosts.ts';
+import { runSearches, type Search, type SearchOptions } from './searches.ts';
 import { isMet, locksOut, type Target } from './target.ts';
 
 /** Options of `planUsers`, which finds how many users a fixed cluster can serve. */
-export interface UsersOptions {
+export interface UsersOptions extends SearchOptions {
   readonly trace: Trace;
   readonly policies: readonly string[];
   readonly hosts: number;
@@ -17,8 +18,6 @@ export interface UsersOptions {
   readonly target?: Target | undefined;
   readonly config: PartialConfig;
   readonly seeds: number;
-  readonly signal?: AbortSignal | undefined;
-  readonly onProgress?: ((what: string) => void) | undefined;
 }
 
 /** Simulation results for one number of users on the cluster, averaged over all seeds. */
@@ -55,23 +54,30 @@ const MAX_USERS = 10_000;
  * Finds, for each policy, how many users a fixed cluster can serve within the waiting limit. The
  * simulated users are random copies of the trace's users.
  */
-export async function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
-  const { trace, policies, hosts } = options;
+export function planUsers(options: UsersOptions): Promise<UsersPlan[]> {
+  const { policies, jobs, signal, onProgress, ...question } = options;
+  const questions = policies.map((policy) => ({ ...question, policy }));
+  return runSearches(USERS_SEARCH, questions, options);
+}
+
+type UsersQuestion = Omit<UsersOptions, 'policies' | keyof SearchOptions> & { policy: string };
+
+export const USERS_SEARCH: Search<UsersQuestion, UsersPlan> = { name: 'users', perform: usersOf };
+
+async function usersOf(question: UsersQuestion, signal?: AbortSignal): Promise<UsersPlan> {
+  const { hosts, config } = question;
+  const { policy } = await resolvePolicy(question.policy, { fixed: true });
+  const cluster = { policy, config, hosts };
+  const { trace } = plannedWork(question.trace, cluster);
   const cellsEach = trace.cells.count / sessionsByUser(trace).length;
   const limit = Math.max(1, Math.min(MAX_USERS, Math.floor(MAX_CELLS / cellsEach)));
-  const plans: UsersPlan[] = [];
-  for (const name of policies) {
-    const tried: Crowd[] = [];
-    const fits = async (users: number): Promise<boolean> => {
-      tried.push(await crowdOf(name, users, options));
-      return tried.at(-1)!.fits;
-    };
-    const users = await maxThatFit(hosts, limit, fits);
-    const { policy } = await resolvePolicy(name, { fixed: true });
-    tried.sort((a, b) => a.users - b.users);
-    plans.push({ policy: policy.name, users, isAtLimit: users === limit, tried });
-  }
-  return plans;
+  const tried: Crowd[] = [];
+  const users = await maxThatFit(hosts, limit, async (count) => {
+    tried.push(await crowdOf(count, cluster, { ...question, trace }, signal));
+    return tried.at(-1)!.fits;
+  });
+  tried.sort((a, b) => a.users - b.users);
+  return { policy: policy.name, users, isAtLimit: users === limit, tried };
 }
 
 /** Finds the largest count that fits, by doubling and then bisection. `fits` must be monotonic. */
@@ -94,17 +100,20 @@ export async function maxThatFit(
   return max;
 }
 
-async function crowdOf(name: string, users: number, options: UsersOptions): Promise<Crowd> {
-  const { policy } = await resolvePolicy(name, { fixed: true });
-  const { hosts, seeds, signal, target } = options;
-  options.onProgress?.(`${policy.name} with ${users} users`);
-  const usual = configFor(policy, options.config);
-  const replicas = usual.replicas > hosts ? 1 : usual.replicas;
+async function crowdOf(
+  users: number,
+  cluster: FixedCluster,
+  options: UsersQuestion,
+  signal: AbortSignal | undefined,
+): Promise<Crowd> {
+  const { seeds, target } = options;
+  const first = fixedConfig(cluster).seed;
   const summaries: Summary[] = [];
-  for (let seed = usual.seed; seed < usual.seed + seeds; seed++) {
+  for (let seed = first; seed < first + seeds; seed++) {
     const trace = population(options.trace, users, seed);
-    const config = configFor(policy, options.config, { hosts, fixed: true, replicas, seed });
-    summaries.push((await simulate({ trace, policy, config, signal })).summary);
+    const seeded = { ...cluster, config: { ...cluster.config, seed } };
+    // The trace was fitted to this very cluster, so every job fits.
+    summaries.push((await simulateFixed(trace, seeded, signal))!.summary);
   }
   const mean = (measure: (summary: Summary) => unknown): number =>
     summaries.reduce((sum, each) => sum + Number(measure(each)), 0) / seeds;

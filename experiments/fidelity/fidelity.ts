@@ -1,13 +1,16 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { unitOf } from '../../core/record/columns.ts';
-import { configFor } from '../../sim/policy-file.ts';
 import { MEASURES, type Measure, shownValue } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
+import type { SharedMemory } from '../../sim/recorded/gpu-memory.ts';
+import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
+import { type RecordedWork, recordedWork } from '../../sim/recorded/work.ts';
+import { type Workload, workloadOf } from '../../sim/recorded/workload.ts';
+import { configFor, mergeOptions, nonDefaultOptions } from '../../sim/run-config.ts';
 import { simulate } from '../../sim/simulate.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
-import type { Trace } from '../../traces/native/trace.ts';
 import { readRun } from '../../traces/runs/run-folder.ts';
 import { fittedLatencies, parkingWarnings, withoutTransfers } from './fitted.ts';
 import { samplesOfRecord, summaryOfRecord } from './from-record.ts';
@@ -19,13 +22,7 @@ import {
   readJournal,
   whyNotRepeated,
 } from './journal.ts';
-import {
-  clusterOf,
-  type SharedMemory,
-  sharedMemoryOf,
-  withFittingReplicas,
-} from './recorded-site.ts';
-import { loopOf, type RecordedWork, recordedWork, workloadTrace } from './recorded-trace.ts';
+import { clusterOf, sharedMemoryOf, withFittingReplicas } from './recorded-site.ts';
 import { readHistory } from './run-history.ts';
 import { type StepSamples, stepSamples } from './step-samples.ts';
 import { measure } from './write-run.ts';
@@ -91,32 +88,16 @@ export async function fidelityOf(
   folder: string,
   { seeds, signal }: FidelityOptions,
 ): Promise<Fidelity> {
-  readRun(folder);
-  const { part } = lastRunOf(await readJournal(folder));
-  const name = folder.split('/').filter(Boolean).at(-1) ?? 'live';
-  const why = whyNotRepeated(part);
-  const measured = why === '' ? repeated(part, name) : await recorded(folder, part);
-  const { work } = measured;
-  const loop = loopOf(work);
-  const memory = why === '' ? sharedMemoryOf(part) : undefined;
-  const trace = workloadTrace(work, name, loop, memory?.sessionMb);
-  if (trace === undefined || trace.cells.count === 0)
-    throw new NbosError('trace-empty', `${folder}: nobody ran a cell`, 'Replay a trace first.');
-  const live = measured.summary();
-  const site = part.config.fixed ? clusterOf(part) : {};
-  const cluster = withFittingReplicas(site, trace);
-  const warnings =
-    cluster.replicas === site.replicas
-      ? []
-      : [
-          `all kernels are simulated with replicas=${cluster.replicas}, because no more hosts can hold the largest one`,
-        ];
-  const run: RecordedRun = { part, cluster, measured, memory, trace, loop, seeds, signal };
+  const live = await readLiveRun(folder);
+  const { part, why, measured } = live;
+  const run: RecordedRun = { ...live, seeds, signal };
+  const warnings = [...live.warnings];
+  const summary = measured.summary();
   const samples = measured.samples();
   const fitted = fittedLatencies(samples);
   warnings.push(...parkingWarnings(samples));
   const simulated = await simulations(run, fitted);
-  const headlines = headlinesOf(MEASURES, live, simulated);
+  const headlines = headlinesOf(MEASURES, summary, simulated);
   const heldOut = await heldOutOf(run);
   const events = part.events.length;
   const note =
@@ -125,7 +106,51 @@ export async function fidelityOf(
       : `Live figures and latencies are from the record alone, because ${why}. The simulations ` +
         "use this version's scheduler, so an error can come from its decisions too.";
   const checked = { isSame: why === '', compared: why === '' ? events : 0, events, note, warnings };
-  return { ...checked, fitted, seeds, headlines, heldOut, live, simulated: simulated[0]! };
+  return { ...checked, fitted, seeds, headlines, heldOut, live: summary, simulated: simulated[0]! };
+}
+
+/**
+ * The workload and options with which `fidelityOf` simulates a live run, as the basis of a what-if.
+ * @throws NbosError as `fidelityOf`
+ */
+export async function basisOfLiveRun(folder: string): Promise<WhatIfBasis> {
+  const live = await readLiveRun(folder);
+  const { part, trace, measured } = live;
+  const options = optionsOf(live, fittedLatencies(measured.samples()));
+  const { policy, epochMs } = part.start;
+  return { trace, options, policy, epochMs, recorded: measured.summary() };
+}
+
+/** A live run, with its workload as the simulator's input. */
+interface LiveRun extends Workload {
+  readonly part: JournalPart;
+  /** why this scheduler does not repeat the run's decisions; '' if it does */
+  readonly why: string;
+  readonly measured: Measured;
+  readonly memory: SharedMemory | undefined;
+  readonly warnings: readonly string[];
+}
+
+async function readLiveRun(folder: string): Promise<LiveRun> {
+  readRun(folder);
+  const { part } = lastRunOf(await readJournal(folder));
+  const name = folder.split('/').filter(Boolean).at(-1) ?? 'live';
+  const why = whyNotRepeated(part);
+  const memory = why === '' ? sharedMemoryOf(part) : undefined;
+  const measured = why === '' ? repeated(part, name, memory) : await recorded(folder, part);
+  const workload = workloadOf(measured.work, name);
+  if (workload === undefined)
+    throw new NbosError('trace-empty', `${folder}: nobody ran a cell`, 'Replay a trace first.');
+  const { trace, options } = workload;
+  const site = part.config.fixed ? clusterOf(part) : {};
+  const cluster = withFittingReplicas(site, trace);
+  const warnings =
+    cluster.replicas === site.replicas
+      ? []
+      : [
+          `all kernels are simulated with replicas=${cluster.replicas}, because no more hosts can hold the largest one`,
+        ];
+  return { trace, options: { ...options, ...cluster }, part, why, measured, memory, warnings };
 }
 
 /**
@@ -142,8 +167,8 @@ interface Measured {
  * Measures a live run by replaying its journal through the scheduler. A replay also times the steps
  * that no cell waited for, such as starting containers for the prewarm pool.
  */
-function repeated(part: JournalPart, name: string): Measured {
-  const work = recordedWork(historyOf(part));
+function repeated(part: JournalPart, name: string, memory: SharedMemory | undefined): Measured {
+  const work = recordedWork([{ ...historyOf(part), gpuMemoryMb: memory?.sessionMb }]);
   return {
     work,
     summary: (counts) => measure(part, work, name, { counts }).summary,
@@ -155,49 +180,49 @@ async function recorded(folder: string, part: JournalPart): Promise<Measured> {
   const reports = await readHistory(folder);
   const history = reports.hasCells && reports.hosts.length > 0 ? reports : historyOf(part);
   return {
-    work: recordedWork(history),
+    work: recordedWork([history]),
     summary: (counts) =>
       (counts === undefined ? reports.summary : undefined) ?? summaryOfRecord(history, counts),
     samples: (counts) => samplesOfRecord(history, counts),
   };
 }
 
-interface RecordedRun extends FidelityOptions {
-  readonly part: JournalPart;
-  readonly cluster: PartialConfig;
-  readonly measured: Measured;
-  readonly memory: SharedMemory | undefined;
-  readonly trace: Trace;
-  readonly loop: 'closed' | 'open';
+interface RecordedRun extends LiveRun, FidelityOptions {}
+
+/** The options that make the simulator behave like the live run's site. */
+function optionsOf({ part, memory, options }: LiveRun, fitted: PartialConfig): PartialConfig {
+  const policy = part.policy instanceof NbosError ? undefined : part.policy;
+  const asLive: PartialConfig = {
+    untilMs: 0,
+    releaseAfter: 'commit',
+    latencySeed: 0,
+    // A `cards-kept` event says that an idle kernel process still occupies a GPU. If the live run
+    // has none, CUDA never started, so simulate kernels that free their GPUs after each cell.
+    ...(memory || part.events.some(({ kind }) => kind === 'cards-kept')
+      ? {}
+      : { gpuMemory: 'reloaded' }),
+    ...(memory && { ...memory.config, ...withoutTransfers(fitted), cellGpuLoad: 0 }),
+  };
+  return mergeOptions(nonDefaultOptions(part.config, policy), fitted, asLive, options);
 }
 
 /** Simulates the live run's workload once per seed, with the latencies fitted from that run. */
 async function simulations(
-  { part, cluster, memory, trace, loop, seeds, signal }: RecordedRun,
+  run: RecordedRun,
   fitted: PartialConfig,
   counts?: (session: number) => boolean,
 ): Promise<Summary[]> {
+  const { part, memory, seeds, signal } = run;
   const policy = policyOf(part);
+  // A recorded run time includes the slowdown by neighbours, which must not be added again.
+  const { cells } = run.trace;
+  const utilizationPct = memory ? new Uint8Array(cells.count) : cells.utilizationPct;
+  const trace = { ...run.trace, cells: { ...cells, utilizationPct } };
   const summaries: Summary[] = [];
-  for (let draw = 0; draw < seeds; draw++) {
-    const asLive: PartialConfig = {
-      loop,
-      untilMs: 0,
-      oversize: 'drop',
-      releaseAfter: 'commit',
-      // A `cards-kept` event says that an idle kernel process still occupies a GPU. If the live run
-      // has none, CUDA never started, so simulate kernels that free their GPUs after each cell.
-      ...(memory || part.events.some(({ kind }) => kind === 'cards-kept')
-        ? {}
-        : { gpuMemory: 'reloaded' }),
-      ...(memory && { ...memory.config, ...withoutTransfers(fitted) }),
-      // Vary only the latency seed: the scheduler's own random choices stay as in the live run.
-      latencySeed: draw,
-      ...cluster,
-    };
-    const config = configFor(policy, part.config, fitted, asLive);
-    const { summary } = await simulate({ trace, policy, config, counts, signal });
-    summaries.push(summary);
+  // Vary only the latency seed: the scheduler's own random choices stay as in the live run.
+  for (let latencySeed = 0; latencySeed < seeds; latencySeed++) {
+    const config = configFor(policy, optionsOf(run, fitted), { latencySeed });
+    summaries.push((await simulate({ trace, policy, config, counts, signal })).summary);
   }
   return summaries;
 }

@@ -191,6 +191,7 @@ function* cellsOf(
       },
       status,
       endedAt: status === 'unfinished' ? -1 : value('submit_ms') + value('tct_ms'),
+      durationMs: value('duration_ms'),
       reason: table.texts('reason')[row]!,
       immediate: value('immediate') === 1,
       reused: value('reused') === 1,

@@ -9,9 +9,11 @@ import { Recorder } from '../../sim/record/recorder.ts';
 import { writeHosts, writeSessions, writeSummary } from '../../sim/record/reports.ts';
 import { type Summary, summarize } from '../../sim/record/summary.ts';
 import { Timeline } from '../../sim/record/timeline.ts';
+import { type RecordedWork, recordedWork } from '../../sim/recorded/work.ts';
 import { oracleOf } from '../../traces/inspect/oracle.ts';
 import { RunFolder } from '../../traces/runs/run-folder.ts';
 import { summaryOfRecord } from './from-record.ts';
+import { indexedTrace } from './indexed-trace.ts';
 import {
   historyOf,
   type JournalPart,
@@ -21,7 +23,6 @@ import {
   replayPart,
   whyNotRepeated,
 } from './journal.ts';
-import { indexedTrace, type RecordedWork, recordedWork } from './recorded-trace.ts';
 
 /** The input of `writeRecordedRun`: a live run's event log, and the folder for its reports. */
 export interface RecordedRun {
@@ -79,7 +80,7 @@ export async function writeRecordedRun(
 
 function writeFromRecord(part: JournalPart, name: string, folder: RunFolder): Summary {
   const history = historyOf(part);
-  const { sessions } = recordedWork(history);
+  const { sessions } = recordedWork([history]);
   const cells = folder.csv('cells.csv');
   for (const cell of history.cells) {
     const { id: sessionId = '', user: userId = '' } = sessions.get(cell.session) ?? {};
@@ -106,7 +107,7 @@ function writeReports(part: JournalPart, name: string, folder: RunFolder): Summa
   const cells = folder.csv('cells.csv');
   const events = folder.csv('events.csv');
   const rows = folder.csv('timeline.csv');
-  const work = recordedWork(historyOf(part));
+  const work = recordedWork([historyOf(part)]);
   const trace = indexedTrace(work, name);
   const oracle = oracleOf(trace);
   const timeline = new Timeline(rows, part.config.timelineMs, oracle, work.endMs);

@@ -10,6 +10,7 @@ import {
   type ResolvedPolicy,
   resolvePolicy,
 } from '../../sim/policy-file.ts';
+import { mergeOptions } from '../../sim/run-config.ts';
 import { codeVersion } from './code-version.ts';
 import { type Matrix, type MatrixPoint, pointCount, pointsOf } from './matrix.ts';
 import { canonicalJson, type TraceSpec, traceIdentity } from './trace-source.ts';
@@ -33,6 +34,8 @@ export interface PlannedRun {
   readonly policyLabel: string;
   readonly policyHash: string;
   readonly config: Config;
+  /** the options from which `config` was made, without the policy's defaults */
+  readonly options: PartialConfig;
   readonly seed: number;
   readonly resample: boolean;
   readonly reports: readonly ReportName[];
@@ -86,9 +89,10 @@ async function resolved(policy: string | Policy): Promise<ResolvedPolicy> {
 async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<PlannedRun> {
   const { trace, seed, resample, reports } = point;
   const title = titleOf(point);
+  const options = mergeOptions(...layersOf(point), { seed });
   let config: Config;
   try {
-    config = configFor(resolved.policy, ...layersOf(point), { seed });
+    config = configFor(resolved.policy, options);
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     throw new NbosError(error.code, `${title}: ${error.message}`, error.hint);
@@ -116,6 +120,7 @@ async function planRun(point: MatrixPoint, resolved: ResolvedPolicy): Promise<Pl
     policyLabel: point.policy.label,
     policyHash: resolved.hash,
     config,
+    options,
     seed,
     resample,
     reports,

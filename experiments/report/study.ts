@@ -1,3 +1,4 @@
+import { quote } from 'shlex';
 import type { Matrix } from '../matrix/matrix.ts';
 import type { ResultRow } from '../store/result.ts';
 import type { Findings } from './findings.ts';
@@ -21,6 +22,6 @@ export function studyOf(matrix: Matrix, file: string): Study {
     name: matrix.name,
     title: `Experiment ${matrix.name}`,
     matrices: [matrix],
-    command: `nbos experiment run ${file}`,
+    command: `nbos experiment run ${quote(file)}`,
   };
 }

@@ -1,3 +1,4 @@
+import type { PartialConfig } from '../../core/config/options.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import { simulate } from '../../sim/simulate.ts';
@@ -17,6 +18,8 @@ export interface RunSource {
   /** a built-in policy's name, or the absolute path of a policy file */
   readonly policy: string;
   readonly policyHash: string;
+  /** the options that were chosen over the policy's defaults; runs up to 0.8.0 lack them */
+  readonly options?: PartialConfig;
 }
 
 /** A request to simulate one run, as sent to a worker process. */
@@ -28,7 +31,7 @@ export interface RunOrder {
 
 /** Performs a planned run with the simulator. */
 export async function performRun({ run, folder }: RunOrder, news: RunNews): Promise<RunOutcome> {
-  const { config, reports, seed, resample, policyHash } = run;
+  const { config, reports, seed, resample, policyHash, options } = run;
   const read = 'path' in run.trace ? (await loadFile(run.trace)).notes : [];
   const { summary, notes, warnings, timings } = await simulate({
     trace: await buildTrace(run.trace, seed, resample),
@@ -37,7 +40,9 @@ export async function performRun({ run, folder }: RunOrder, news: RunNews): Prom
     out: folder === '' ? undefined : folder,
     reports,
     importNotes: read,
-    provenance: { source: { trace: run.trace, seed, resample, policy: run.policy, policyHash } },
+    provenance: {
+      source: { trace: run.trace, seed, resample, policy: run.policy, policyHash, options },
+    },
     ...news,
   });
   return { summary, notes: byShare([...read, ...notes]).map(noteText), warnings, timings };

@@ -18,6 +18,8 @@ export interface PoolOptions<Run, Outcome> {
   readonly countsCpuTime?: boolean;
   /** the worker's script, which must call `serveOrders` */
   readonly worker: URL;
+  /** show what the workers print, such as a policy's debugging output */
+  readonly forwardsOutput?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
   /**
    * Builds the serializable message that asks a worker to do `run`; called just before it starts.
@@ -29,6 +31,14 @@ export interface PoolOptions<Run, Outcome> {
   readonly onWarning?: ((run: Run, text: string) => void) | undefined;
   /** `done` counts finished runs plus the completed fraction of those in progress */
   readonly onProgress?: ((done: number, total: number) => void) | undefined;
+}
+
+/** The longest delay of a timer, about 25 days: a `timeoutMs` for runs that may take any time. */
+export const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+
+/** The worker script beside a module: worker.js in a build, or worker.ts in the source. */
+export function workerScript(moduleUrl: string): URL {
+  return new URL(`./worker.${moduleUrl.endsWith('.ts') ? 'ts' : 'js'}`, moduleUrl);
 }
 
 const STDERR_MS = 1_000;
@@ -130,16 +140,22 @@ class Pool<Run, Outcome> {
   }
 
   #fork(slot: Slot<Run>): ChildProcess {
+    const { forwardsOutput } = this.#options;
     // `fork` passes on this process's Node options, so a worker can load TypeScript if its parent
     // can.
     const child = fork(fileURLToPath(this.#options.worker), [], {
-      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+      stdio: ['ignore', forwardsOutput ? 'inherit' : 'ignore', 'pipe', 'ipc'],
+      // JSON would lose a trace's typed arrays, and NaN.
+      serialization: 'advanced',
     });
     let complaint = '';
     let isHeapFull = false;
     child.stderr!.setEncoding('utf8').on('data', (text: string) => {
       isHeapFull ||= /FATAL ERROR: .*out of memory/.test(complaint + text);
       complaint = (complaint + text).slice(-2000);
+      // V8's report on a full heap becomes an error with advice instead.
+      if (forwardsOutput && !isHeapFull && !complaint.includes('Last few GCs'))
+        process.stderr.write(text);
     });
     child.on('message', (message) => this.#hear(slot, message as FromWorker<Outcome>));
     child.on('error', (error) => this.#lose(slot, child, crash(error.message)));

@@ -11,9 +11,9 @@ import type { ResultRow, RunOutcome } from '../store/result.ts';
 import { FolderStore, MemoryStore, type ResultStore } from '../store/store.ts';
 import { runHere } from './execute.ts';
 import { longestFirst } from './order.ts';
-import { type PoolOptions, runPool } from './pool.ts';
+import { MAX_TIMEOUT_MS, type PoolOptions, runPool, workerScript } from './pool.ts';
 import { type Shard, shareOf } from './shard.ts';
-import { causeOf, type PlainError } from './worker-loop.ts';
+import { causeOf, type PlainError, revivedError } from './worker-loop.ts';
 
 /**
  * Options of `runExperiment`: where to store results, and which runs to do in how many processes.
@@ -140,16 +140,20 @@ async function perform(
 ): Promise<void> {
   const failures: { run: PlannedRun; error: PlainError }[] = [];
   const { jobs = 1 } = options;
+  // A comparison behaves alike with and without workers: it has no timeout, and ends with the first
+  // error.
+  const isComparison = study.takesOnly === false;
   const pool: PoolOptions<PlannedRun, RunOutcome> = {
     jobs,
-    timeoutMs: options.timeoutMs ?? HOUR_MS,
-    worker: options.worker ?? defaultWorker(),
+    timeoutMs: options.timeoutMs ?? (isComparison ? MAX_TIMEOUT_MS : HOUR_MS),
+    forwardsOutput: isComparison,
+    worker: options.worker ?? workerScript(import.meta.url),
     signal: options.signal,
     orderOf: (run) => ({ run, folder: store.temporary(run.key) }),
     onDone: ({ key, title }, outcome) => store.keep({ key, title, ...outcome }),
     onFailure: (run, error) => {
       failures.push({ run, error });
-      return failures.length < MAX_FAILURES;
+      return !isComparison && failures.length < MAX_FAILURES;
     },
     onProgress: options.onProgress,
     onWarning: options.onWarning,
@@ -162,8 +166,9 @@ async function perform(
   }
   const first = failures[0];
   if (first === undefined) return;
+  if (isComparison && first.error.code !== '') throw revivedError(first.error);
   const more = failures.length > 1 ? ` (and ${failures.length - 1} more runs failed)` : '';
-  const only = study.takesOnly === false ? '' : ` --out ${options.out} --only ${first.run.key}`;
+  const only = isComparison ? '' : ` --out ${options.out} --only ${first.run.key}`;
   throw new NbosError(
     'experiment-failed',
     `${failureText(first.run, first.error)}${more}`,
@@ -174,12 +179,6 @@ async function perform(
 
 function interrupted(): NbosError {
   return new NbosError('interrupted', 'finished runs are kept', 'Run the same command to resume.');
-}
-
-/** The worker script: worker.js in a build, or worker.ts when running from source. */
-function defaultWorker(): URL {
-  const ending = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
-  return new URL(`./worker.${ending}`, import.meta.url);
 }
 
 function failureText(run: PlannedRun, { code, message, hint, stack }: PlainError): string {

@@ -67,6 +67,13 @@ export function causeOf({ cause }: PlainError): ErrorOptions {
   return cause === undefined ? {} : { cause: Object.assign(new Error(), cause) };
 }
 
+/** Rebuilds a worker's error, as it would have been thrown in this process. */
+export function revivedError(error: PlainError): NbosError {
+  const { code, message, hint, stack } = error;
+  const text = stack === '' ? message : `${message}\n${stack}`;
+  return new NbosError(code || 'experiment-failed', text, hint, causeOf(error));
+}
+
 export function plainError(thrown: unknown): PlainError {
   const error = lackOfMemory(thrown) ?? thrown;
   if (error instanceof NbosError) {

@@ -11,7 +11,7 @@ export { argvOf, containerOf, specsOf } from './grants/environments.ts';
 export type { GrantOptions } from './grants/open-grants.ts';
 export { SECRET_NAMES } from './grants/secret-names.ts';
 export { HTTP_LIMITS } from './http/limits.ts';
-export { reservePort } from './http/listen.ts';
+export { listen, reservePort } from './http/listen.ts';
 export { ONE_TIME_LINK_MINUTES, OneTimeLink } from './http/one-time-link.ts';
 export type { ApiContext, ApiEnvironment } from './http/responses.ts';
 export { hostAllowed, isLoopback } from './http/secret-path.ts';

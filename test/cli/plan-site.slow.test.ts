@@ -3,6 +3,8 @@ import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import type { SiteReport } from '../../experiments/capacity/site-page.ts';
+import { planSite } from '../../experiments/capacity/site-plan.ts';
+import { parseTarget } from '../../experiments/capacity/target.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { put, scratchFolder } from '../traces/scratch.ts';
 import { nbosHere, refuses, works } from './here.ts';
@@ -186,6 +188,67 @@ test('warnings name the series and a model that fits no GPU, and a lab sells not
   }
   assert.not.match(stdout, /^(revenue|margin)/m);
   assert.match(stdout, 'lcp,culling,culling-saved');
+});
+
+/** Six users run a job of 4 GPUs at 09:00 on eight days. Other jobs run at 09:10 on each day. */
+function sacct(name: string, others: readonly { nodes: number; gpus: number }[]): string[] {
+  const daily = [...Array(6).fill({ nodes: 1, gpus: 4 }), ...others];
+  const rows = [1, 2, 3, 4, 5, 6, 7, 8].flatMap((day) =>
+    daily.map(({ nodes, gpus }, user) => {
+      const at = (hour: string) => `2026-03-0${day}T${hour}:${user < 6 ? '00' : '10'}:00`;
+      const tres = `cpu=${32 * nodes},${gpus ? `gres/gpu=${gpus},` : ''}mem=32G,node=${nodes}`;
+      const times = [at('09'), at('09'), at('12'), '03:00:00'];
+      return [100 * day + user, `u${user}`, ...times, nodes, 32 * nodes, tres].join('|');
+    }),
+  );
+  const head = 'JobID|User|Submit|Start|End|Elapsed|NNodes|AllocCPUS|AllocTRES';
+  const path = put(join(folder, name), `${[head, ...rows].join('\n')}\n`);
+  return ['--trace', path, '--gpus-per-host', '4', '--seeds', '1'];
+}
+
+const planJobs = async (words: string[], flags: string): Promise<SiteReport> =>
+  JSON.parse(await works(['plan', '--json', ...words, ...flags.split(' ')]));
+
+test('plan leaves out jobs without a GPU, and says so', async () => {
+  const cpuJobs = [1, 1, 1, 40].map((nodes) => ({ nodes, gpus: 0 }));
+  const flags = '--hosts 8 --policies auto';
+  const mixed = await planJobs(sacct('mixed.txt', cpuJobs), flags);
+  const alone = await planJobs(sacct('alone.txt', []), flags);
+  assert.equal([mixed.policies[0]!.hosts, mixed.users], [6, 6]);
+  assert.equal(mixed.policies, alone.policies);
+  assert.match(mixed.assumptions.at(-1)!, 'without a GPU (32 of 80)');
+});
+
+test('plan counts the servers of a job on several nodes, under policies that spread it', async () => {
+  const words = sacct('wide.txt', [{ nodes: 4, gpus: 16 }]);
+  for (const flags of [
+    '--hosts 12',
+    '--hosts 3',
+    '--hosts 12 --policies batch-fcfs --oversize spread',
+  ]) {
+    const { policies, warnings } = await planJobs(words, flags);
+    assert.equal(new Set(policies.map(({ hosts }) => hosts)), new Set([10]), flags);
+    assert.is(
+      /shared, .* cannot run this work/.test(warnings.join()),
+      !flags.includes('--policies'),
+    );
+  }
+  await refuses(['plan', ...words, '--hosts', '12', '--policies', 'auto'], /^trace-oversize/);
+  const dropped = '--hosts 12 --policies auto --oversize drop'.split(' ');
+  assert.match(await works(['plan', ...words, ...dropped]), /^This plan leaves out 40.* needs 6 /);
+});
+
+test('plan says where its search for servers stops', async () => {
+  const text = await works(['plan', ...sacct('few.txt', []), '--hosts', '1', '--policies', 'auto']);
+  assert.match(text, /even on 5 servers: .* The search stops at 5 times your servers/);
+});
+
+test('planSite gives the same plan with and without workers', async () => {
+  const { trace } = await loadTrace(sacct('workers.txt', [])[1]!);
+  const target = parseTarget('daily_wait_minutes<5');
+  const policies = ['auto', 'notebookos'];
+  const question = { trace, policies, hosts: 8, config: { gpusPerHost: 4 }, target, seeds: 2 };
+  assert.equal(await planSite(question, { jobs: 2 }), await planSite(question, { jobs: 0 }));
 });
 
 test.run();

@@ -145,7 +145,8 @@ test("the wait behind a notebook's own earlier cell is no delay of the cluster",
     const steps = STEPS.map((step) => (step === 'queue' ? waitMs : step === 'run' ? 60_000 : 0));
     const times = { submittedAt: 0, endedAt: waitMs + 60_000, steps };
     const rest = { host: 0, migrations: 0, attempt: 1, refused: undefined, reason: '' };
-    return { session: 0, cell, status: 'completed', gpuMillis: 1_000, ...times, ...rest };
+    const need = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
+    return { session: 0, cell, status: 'completed', gpuMillis: 1_000, need, ...times, ...rest };
   });
   const { totals, oracle } = linesOf(
     [{ epochMs: 0, samples: [], sessions: [], cells }],

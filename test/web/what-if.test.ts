@@ -41,43 +41,47 @@ async function tried(
   });
 }
 
+async function simulated(policy: string, hosts: number, options: PartialConfig = {}) {
+  const answer = await tried(policy, hosts, options);
+  if (answer.kind === 'refused') throw new Error(answer.trouble);
+  return answer;
+}
+
 const sum = (values: readonly number[]): number => values.reduce((all, each) => all + each, 0);
 
-test('the same cluster comes out as it was', async () => {
-  const same = await tried('notebookos', 20);
-  assert.is(same.trouble, '');
-  assert.equal(same.times, real.times);
-  assert.is(same.cells, real.totals.cells);
+test('a what-if without a change gives the recorded figures', async () => {
+  const { summary, bound, times } = (await simulated('notebookos', 20)).changed;
+  assert.is(summary['completed'], real.totals.cells);
   const near = (a: number, b: number): void => assert.ok(Math.abs(a / b - 1) < 0.02, `${a} ${b}`);
-  near(same.provisionedGpuHours, real.totals.provisionedGpuHours);
-  near(sum(same.bound), sum(real.bound));
-  assert.ok(Math.abs(same.delay - real.totals.delay) < 1, `${same.delay} ${real.totals.delay}`);
+  near(Number(summary['provisioned_gpu_hours']), real.totals.provisionedGpuHours);
+  near(sum(bound), sum(real.bound));
+  near(times.at(-1)! - times[0]!, real.times.at(-1)! - real.times[0]!);
+  assert.ok(Math.abs(Number(summary['delay_mean_ms']) / 1000 - real.totals.delay) < 1);
 });
 
-test('fewer hosts mean fewer GPU-hours and longer delays; another policy binds others', async () => {
-  const few = await tried('notebookos', 4);
-  assert.ok(few.provisionedGpuHours < real.totals.provisionedGpuHours / 4);
-  assert.ok(few.delay > real.totals.delay + 1);
-  const reserved = await tried('reservation', 20);
-  assert.is(reserved.trouble, '');
-  assert.ok(reserved.cells > 0);
+test('a what-if on too few hosts completes all cells, and counts their whole wait', async () => {
+  const { summary, times } = (await simulated('reservation', 1)).changed;
+  assert.is(summary['completed'], real.totals.cells);
+  assert.ok(times.at(-1)! > real.times.at(-1)! + 3_600, 'it ends after the recording');
+  assert.ok(Number(summary['daily_lost_minutes']) > 60);
+  const hours = (8 * Number(summary['done_ms'])) / 3_600_000;
+  assert.ok(Math.abs(Number(summary['provisioned_gpu_hours']) - hours) < 1e-6);
 });
 
 test('a change is compared with the unchanged cluster in the same simulator', async () => {
-  const { wanted, trouble, unchanged, ...same } = await tried('notebookos', 20);
-  assert.equal(unchanged, same);
-  assert.equal((await tried('notebookos', 0)).wanted, wanted);
-  assert.equal((await tried('reservation', 4)).unchanged, same);
+  const { changed, unchanged } = await simulated('notebookos', 0);
+  assert.equal(unchanged, changed);
+  assert.is(changed.hosts, 20);
+  assert.equal((await simulated('reservation', 4)).unchanged, changed);
 });
 
-test('what cannot be is refused in words', async () => {
-  const { trouble } = await tried('notebookos', 4, { placement: 'nowhere' });
-  assert.match(trouble, /no placement is called 'nowhere'/);
-  const one = await tried('notebookos', 1);
-  assert.is(
-    one.trouble,
-    "No cell would run: a kernel's 3 replicas need one host each, but the cluster would have 1.",
-  );
+test('a what-if that cannot be simulated is refused in words', async () => {
+  const troubleOf = async (hosts: number, options: PartialConfig) => {
+    const answer = await tried('notebookos', hosts, options);
+    return answer.kind === 'refused' ? answer.trouble : '';
+  };
+  assert.match(await troubleOf(4, { placement: 'nowhere' }), 'no placement is named "nowhere"');
+  assert.match(await troubleOf(1, { replicas: 3 }), '3 replicas of a kernel need as many hosts');
 });
 
 test.run();

@@ -19,6 +19,7 @@ export interface CellRow {
   readonly submittedAt: number;
   readonly endedAt: number;
   readonly gpuMillis: number;
+  readonly need: Execution['need'];
   readonly host: number;
   readonly migrations: number;
   readonly attempt: number;
@@ -87,6 +88,7 @@ export function rowOf(
     submittedAt: execution.submittedAt,
     endedAt: status === 'waiting' || status === 'running' ? -1 : at,
     gpuMillis: execution.need.gpuMillis,
+    need: execution.need,
     host: execution.ranOn,
     migrations: execution.migrations,
     attempt: execution.attempt,

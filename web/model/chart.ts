@@ -1,4 +1,5 @@
 import type { PartialConfig } from '../../core/config/options.ts';
+import type { Summary } from '../../sim/record/summary.ts';
 
 /** The layers of the chart of GPU memory, from its bottom to its top. */
 export const MEMORY_LAYERS = ['running', 'waiting', 'idle', 'outside', 'parked', 'queued'] as const;
@@ -47,25 +48,29 @@ export interface WhatIf {
   readonly options: PartialConfig;
 }
 
-/** The result of simulating a what-if scenario, with a simulated baseline to compare it with. */
-export interface WhatIfAnswer extends Simulated {
-  /** the scenario that was simulated */
-  readonly wanted: WhatIf;
-  /** why the scenario could not be simulated; '' on success */
-  readonly trouble: string;
-  /** simulation of the unchanged cluster as a baseline, or the reason why that failed */
-  readonly unchanged: Simulated | string;
-}
+/** The result of a what-if: a simulation of the scenario, and what to compare it with. */
+export type WhatIfAnswer =
+  | { readonly kind: 'refused'; readonly trouble: string }
+  | {
+      readonly kind: 'simulated';
+      readonly changed: Simulated;
+      /** simulation of the unchanged cluster, or the reason why that failed */
+      readonly unchanged: Simulated | string;
+      /** the stored summary of a finished run */
+      readonly recorded: Summary | undefined;
+    };
 
 /** The result of one simulation of the recorded work. */
 export interface Simulated {
+  readonly policy: string;
+  /** the most hosts that the simulated cluster could have */
+  readonly hosts: number;
   /** end of each interval of the simulated series, in seconds since the epoch */
   readonly times: readonly number[];
   readonly provisioned: readonly number[];
   readonly bound: readonly number[];
-  readonly provisionedGpuHours: number;
-  /** number of completed cells */
-  readonly cells: number;
-  /** mean start delay of the completed cells, in seconds */
-  readonly delay: number;
+  /** the row of summary.csv, as `nbos simulate` writes it */
+  readonly summary: Summary;
+  /** what `nbos simulate` would warn of, such as work that no host can hold */
+  readonly warnings: readonly string[];
 }

@@ -1,11 +1,12 @@
 import { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
-import type { WhatIf } from './chart.ts';
+import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
+import type { WhatIf, WhatIfAnswer } from './chart.ts';
 import { linesOf, type Stretch } from './lines.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
 import { type PageLine, type Part, recordedPart, repeatedPart } from './part.ts';
 import { type JournalSource, Past } from './past.ts';
-import { tryOut } from './what-if.ts';
+import { basisOfJournal, tryOut } from './what-if.ts';
 
 /**
  * What the web worker provides to the Follower: journal access, a clock and a channel to the page.
@@ -14,6 +15,8 @@ export interface FollowerOptions extends JournalSource {
   readonly notify: (message: FromWorker) => void;
   /** Returns the current time on the browser's clock, in ms since the epoch. */
   readonly now: () => number;
+  /** Fetches the workload and options of a finished run. Without it, a what-if uses the journal. */
+  readonly basis?: () => Promise<WhatIfBasis>;
 }
 
 /**
@@ -46,6 +49,7 @@ export class Follower {
   /** true once the journal stream has reached the present; earlier views would be stale */
   #isCurrent = false;
   #wanted: WhatIf | undefined;
+  #whatIfAbort = new AbortController();
   #chosen = '';
   #moment = -1;
   #spanMs = 0;
@@ -194,15 +198,21 @@ export class Follower {
   async #try(wanted: WhatIf): Promise<void> {
     this.#wanted = wanted;
     if (this.#live === undefined || this.#isLoading) return;
-    const { policy, config } = this.#live.part;
-    const { stretches: parts, fromMs, untilMs } = this.#shown(this.#live);
-    const mostHosts = Math.max(...parts.map((part) => part.mostHosts ?? 0));
-    const reality = { parts, fromMs, untilMs, policy, config, mostHosts };
-    const answer = await tryOut(wanted, reality, async () => {
-      await new Promise((resolve) => setTimeout(resolve));
-      return this.#wanted === wanted;
-    });
-    if (answer !== undefined) this.#options.notify({ answer });
+    this.#whatIfAbort.abort();
+    this.#whatIfAbort = new AbortController();
+    const { signal } = this.#whatIfAbort;
+    const answer = await this.#answer(wanted, this.#live, signal).catch((error: Error) =>
+      refusal(`${error.message}. ${error instanceof NbosError ? error.hint : ''}`),
+    );
+    if (!signal.aborted) this.#options.notify({ answer });
+  }
+
+  async #answer(wanted: WhatIf, live: Live, signal: AbortSignal): Promise<WhatIfAnswer> {
+    if (this.#isOver && this.#options.basis !== undefined)
+      return tryOut(wanted, await this.#options.basis(), signal);
+    const { stretches, fromMs } = this.#shown(live);
+    const basis = basisOfJournal(stretches, fromMs, live.part);
+    return basis ? tryOut(wanted, basis, signal) : refusal('No cell was recorded in this period.');
   }
 
   /** Fetches the journal parts that the chart's time span still lacks, newest first. */
@@ -233,6 +243,10 @@ export class Follower {
       return name !== this.#live?.name && !this.#stretches.has(name) && untilMs > since;
     })?.name;
   }
+}
+
+function refusal(trouble: string): WhatIfAnswer {
+  return { kind: 'refused', trouble };
 }
 
 const EMPTY: Stretch = { epochMs: 0, samples: [], cells: [], sessions: [] };

@@ -1,20 +1,26 @@
+import type { HostType } from '../../core/config/options.ts';
+import type { PastSession } from '../../core/record/history.ts';
 import { delayOf, STEP } from '../../core/state/execution.ts';
+import type { SharedMemory } from '../../sim/recorded/gpu-memory.ts';
 import type { CellRow } from './cell-rows.ts';
 import { type Chart, MEMORY_LAYERS } from './chart.ts';
 import type { Sample } from './samples.ts';
-import type { Work } from './work.ts';
 
 /**
  * The GPU use, notebooks and cells in the time range of one journal file. The usage chart and the
  * what-if simulations are computed from this data.
  */
-export interface Stretch extends Work {
+export interface Stretch {
+  readonly epochMs: number;
+  readonly sessions: readonly PastSession[];
+  /** the cells that ended in this time range */
+  readonly cells: readonly CellRow[];
+  readonly sharedMemory?: SharedMemory | undefined;
   /** samples of cumulative GPU time, oldest first; the last is at the end of the journal part */
   readonly samples: readonly Sample[];
   /** the most hosts that were up at once */
   readonly mostHosts?: number;
-  /** the number of GPUs of the largest host */
-  readonly mostGpus?: number;
+  readonly hostSizes?: readonly Pick<HostType, 'gpus' | 'gpuSizesMb'>[];
   /** cells that were waiting or running at the end of this time range, oldest first */
   readonly unfinished?: readonly Demand[];
   /**
@@ -28,6 +34,11 @@ type Demand = Pick<CellRow, 'session' | 'submittedAt' | 'gpuMillis'>;
 
 const POINTS = 400;
 const MS_PER_HOUR = 3_600_000;
+
+/** When a stretch begins, in ms since the epoch. */
+export function startOf({ epochMs, samples }: Stretch): number {
+  return epochMs + (samples[0]?.at ?? 0);
+}
 
 /**
  * Computes the chart's series and totals, averaging GPU use and delay over equal time intervals.
@@ -52,7 +63,6 @@ export function linesOf(
     ends.set(notebook, end);
     grid.spread(oracle, start, end, (end - start) * cell.gpuMillis);
   };
-  const startOf = ({ epochMs, samples }: Stretch): number => epochMs + (samples[0]?.at ?? 0);
   const inOrder = stretches.toSorted((a, b) => startOf(a) - startOf(b));
   for (const { epochMs, samples, cells, needed = [] } of inOrder) {
     for (const [index, to] of samples.entries()) {
@@ -114,7 +124,7 @@ type Answered = Parameters<typeof delayOf>[0] & { readonly submittedAt: number }
  * Computes cell delays, excluding time spent behind an earlier cell of the same notebook, which no
  * cluster could avoid.
  */
-export class ClusterDelays {
+class ClusterDelays {
   /** time at which each notebook's latest cell ended, by notebook */
   readonly #answeredAt = new Map<string | number, number>();
 

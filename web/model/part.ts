@@ -55,7 +55,8 @@ export function repeatedPart(start: JournalStart): Part {
     stretch: (until = replay.at) => ({
       epochMs,
       cells,
-      mostGpus: Math.max(...core.state.hostTypes.map(({ gpus }) => gpus)),
+      hostSizes: core.state.hostTypes,
+      sharedMemory: replay.gpuMemory.measured(),
       mostHosts: core.state.totals.hostsPeak,
       sessions: replay.sessions(),
       samples: [...samples.list, samples.upTo(until)],

@@ -31,7 +31,7 @@ export function stretchOfRecord(history: History): Stretch {
   return {
     epochMs,
     sessions,
-    mostGpus: hosts.reduce((max, { gpuMillis }) => Math.max(max, gpuMillis / 1000), 0),
+    hostSizes: hosts.map(({ gpuMillis }) => ({ gpus: gpuMillis / 1000 })),
     mostHosts: counts.reduce((max, count) => Math.max(max, count), 0),
     samples: samplesOf(changesOf(history), fromMs, untilMs),
     cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt)),
@@ -52,6 +52,7 @@ export function rowOfRecord(past: PastCell, at: number): CellRow {
     submittedAt: past.submittedAt,
     endedAt: isOver ? past.endedAt : -1,
     gpuMillis: past.need.gpuMillis,
+    need: past.need,
     host: isOver || hasStarted ? past.ranOn : -1,
     migrations: past.migrations,
     attempt: past.attempt,

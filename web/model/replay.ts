@@ -4,6 +4,7 @@ import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import { ParkingWatch } from '../../core/gpus/parking-watch.ts';
 import type { Policy } from '../../core/policies/policy.ts';
+import type { PastSession } from '../../core/record/history.ts';
 import {
   JOURNAL_VERSION,
   type JournalLine,
@@ -12,11 +13,11 @@ import {
 } from '../../core/record/journal.ts';
 import { Core } from '../../core/scheduler.ts';
 import type { Execution } from '../../core/state/execution.ts';
+import { GpuMemoryWatch } from '../../sim/recorded/gpu-memory.ts';
 import { type CellRow, type Refused, refusedBy, rowOf } from './cell-rows.ts';
 import { policies } from './policies.ts';
 import { Samples } from './samples.ts';
 import type { Happening, HappeningKind } from './view.ts';
-import type { SessionRow } from './work.ts';
 
 /**
  * An event for the activity log, before the scheduler's numeric host and session ids are replaced
@@ -55,6 +56,7 @@ export class Replay {
   readonly isSimulated: boolean;
   readonly core: Core;
   readonly samples: Samples;
+  readonly gpuMemory: GpuMemoryWatch;
   readonly cells: CellRow[] = [];
   readonly names = new Map<number, JournalSession>();
   readonly hostNames = new Map<number, string>();
@@ -93,6 +95,7 @@ export class Replay {
         ? Core.create(config, policy, { facts: true })
         : Core.restore(snapshot, config, policy, { facts: true });
     this.samples = new Samples(this.core.state);
+    this.gpuMemory = new GpuMemoryWatch(this.core.state);
     this.#parkings = new ParkingWatch(this.core.state);
     // Every gateway that knows GPU memory records its decisions.
     this.isSimulated = start.hasDecisions === undefined;
@@ -114,13 +117,15 @@ export class Replay {
   }
 
   /** The notebooks that were open at any time in the journal lines replayed so far. */
-  sessions(): SessionRow[] {
-    return this.core.state.sessions.flatMap((session): SessionRow[] => {
+  sessions(): PastSession[] {
+    return this.core.state.sessions.flatMap((session): PastSession[] => {
       const closedAt = session && this.#closedAt.get(session.id);
       if (session === undefined || (session.state === 'closed' && closedAt === undefined))
         return [];
       const { id, openedAt, need, gpuType } = session;
-      return [{ session: id, openedAt, closedAt: closedAt ?? -1, need, gpuType }];
+      const { kernel = '', path = '', user = '' } = this.names.get(id) ?? {};
+      const name = { id: kernel, path, user, isKnown: kernel !== '' };
+      return [{ session: id, ...name, openedAt, closedAt: closedAt ?? -1, need, gpuType }];
     });
   }
 
@@ -133,6 +138,7 @@ export class Replay {
     this.samples.before(event.at);
     const effects = this.core.step(event, more);
     this.events++;
+    this.gpuMemory.after(event);
     const { at } = event;
     const none = { at, host: -1, session: -1, cell: -1, gpuMillis: 0, detail: '' };
     if (event.kind === 'session-opened')

@@ -1,6 +1,7 @@
 import pLimit from 'p-limit';
 import { NbosError } from '../../core/errors.ts';
 import type { Policy } from '../../core/policies/policy.ts';
+import { basisFromJson } from '../../sim/recorded/what-if-basis.ts';
 import { Follower } from './follower.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
 import type { PageLine } from './part.ts';
@@ -42,6 +43,12 @@ const follower = new Follower({
     const text = await (await asked(`parts/${part}`)).text();
     // Parsing one array is faster than parsing each line.
     return JSON.parse(`[${text.trimEnd().replaceAll('\n', ',')}]`) as PageLine[];
+  },
+  basis: async () => {
+    const response = await fetch('../nbos/what-if-basis');
+    const text = await response.text();
+    if (!response.ok) throw new NbosError('link-lost', text);
+    return basisFromJson(text);
   },
   notify,
   now: () => Date.now(),

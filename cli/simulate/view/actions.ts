@@ -1,11 +1,13 @@
-import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import { JOURNAL_FILE } from '../../../core/record/journal.ts';
+import { basisOfLiveRun } from '../../../experiments/fidelity/fidelity.ts';
 import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
 import { type Arguments, demandedText, numberOf, printNote, printResult } from '../../arguments.ts';
 import { untilInterrupted } from '../../live/serve/until-interrupted.ts';
+import { basisOfSimulatedRun } from '../recorded.ts';
 import { aboutRun } from './about.ts';
 import { recordedParts, simulatedParts } from './parts.ts';
 import { serveView } from './serve.ts';
@@ -15,11 +17,18 @@ export async function viewRun(given: Arguments): Promise<void> {
   const run = runIn(demandedText(given, 'run'));
   const folder = mkdtempSync(join(tmpdir(), 'nbos-view-'));
   try {
-    const note = existsSync(join(run, JOURNAL_FILE))
+    const isLive = existsSync(join(run, JOURNAL_FILE));
+    const basis = () => (isLive ? basisOfLiveRun(run) : basisOfSimulatedRun(given, run));
+    const note = isLive
       ? await recordedParts(folder, run)
       : await simulatedParts(given, folder, run);
     if (note !== '') printNote(given, note);
-    const { url, close } = await serveView(folder, numberOf(given, 'port') ?? 0, aboutRun(run));
+    const { url, close } = await serveView(
+      folder,
+      numberOf(given, 'port') ?? 0,
+      aboutRun(run),
+      basis,
+    );
     printResult(given, `Open ${url}\nCtrl-C ends it.`, { url, note });
     await untilInterrupted();
     close();
@@ -34,8 +43,12 @@ export async function viewRun(given: Arguments): Promise<void> {
  */
 function runIn(folder: string): string {
   if (existsSync(join(folder, RUN_FILE)) || !existsSync(folder)) return folder;
-  // Prefer runs/: a comparison keeps all its runs there, and only some of them again in folders
-  // named after their policies.
+  if (!statSync(folder).isDirectory())
+    throw new NbosError(
+      'file-not-found',
+      `${folder} is a file; expected the folder of a run`,
+      'To view a trace, first run it: nbos simulate --trace FILE --out FOLDER.',
+    );
   const place = existsSync(join(folder, 'runs')) ? join(folder, 'runs') : folder;
   const runs = readdirSync(place)
     .map((name) => join(place, name))

@@ -1,18 +1,21 @@
 import { randomBytes } from 'node:crypto';
 import type { AddressInfo } from 'node:net';
-import { type HttpBindings, serve } from '@hono/node-server';
+import { createAdaptorServer, type HttpBindings } from '@hono/node-server';
 import { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
+import { NbosError } from '../../../core/errors.ts';
 import type { ViewedRun } from '../../../core/record/history.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
   HTTP_LIMITS,
   hostAllowed,
+  listen,
   Parts,
   pageRoutes,
   Streams,
 } from '../../../live/gateway/index.ts';
+import { basisToJson, type WhatIfBasis } from '../../../sim/recorded/what-if-basis.ts';
 
 /** The local HTTP server of `nbos view`. */
 export interface ViewServer {
@@ -25,7 +28,12 @@ export interface ViewServer {
  * Serves the dashboard for the journal in a folder. Listens on loopback only and requires the
  * token, which the browser exchanges for a cookie.
  */
-export async function serveView(folder: string, port: number, run: ViewedRun): Promise<ViewServer> {
+export async function serveView(
+  folder: string,
+  port: number,
+  run: ViewedRun,
+  basis: () => Promise<WhatIfBasis>,
+): Promise<ViewServer> {
   const token = randomBytes(24).toString('hex');
   const app = new Hono<ApiEnvironment & { Bindings: HttpBindings }>();
   const cookie = `nbos-view-${token.slice(0, 8)}`;
@@ -43,16 +51,20 @@ export async function serveView(folder: string, port: number, run: ViewedRun): P
   // A finished run has no live status.
   app.get('/nbos/status', (context) => context.body(null, 204));
   app.get('/nbos/run', (context) => context.json(run));
+  app.get('/nbos/what-if-basis', async (context) => {
+    try {
+      return context.body(basisToJson(await basis()), 200, { 'content-type': 'application/json' });
+    } catch (error) {
+      if (!(error instanceof NbosError)) throw error;
+      return context.text(error.message, 404);
+    }
+  });
   const parts = new Parts(folder);
   const streams = new Streams(() => parts, HTTP_LIMITS, { isOver: true });
   for (const { method, path, handle } of [...pageRoutes(), ...streams.routes()])
     app.on(method, path, (context) => handle(context as ApiContext));
-  const server = await new Promise<ReturnType<typeof serve>>((resolve, reject) => {
-    const starting = serve({ fetch: app.fetch, hostname: '127.0.0.1', port }, () =>
-      resolve(starting),
-    );
-    starting.once('error', reject);
-  });
+  const server = createAdaptorServer({ fetch: app.fetch });
+  await listen(server, { host: '127.0.0.1', port });
   const { port: given } = server.address() as AddressInfo;
   return {
     url: `http://127.0.0.1:${given}/?token=${token}`,

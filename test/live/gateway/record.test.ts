@@ -11,12 +11,12 @@ import { notebookos } from '../../../core/policies/notebookos.ts';
 import { REASONS } from '../../../core/reasons.ts';
 import type { JournalLine } from '../../../core/record/journal.ts';
 import { Core } from '../../../core/scheduler.ts';
-import { workOfHistories } from '../../../experiments/capacity/recorded-weeks.ts';
 import { historyOf, parseJournal, replayPart } from '../../../experiments/fidelity/journal.ts';
 import type { ControlPlane, Witness } from '../../../live/gateway/control-plane.ts';
 import { Journal, type JournalLimits } from '../../../live/gateway/record/journal.ts';
 import { gatewayMetrics } from '../../../live/gateway/record/metrics.ts';
 import { RunRecord } from '../../../live/gateway/record/run-record.ts';
+import { recordedWork } from '../../../sim/recorded/work.ts';
 import { readReport, readRun } from '../../../traces/runs/run-folder.ts';
 import { Client, create, type Kit, pause, startKit, stopKit, until } from './control-plane-kit.ts';
 
@@ -145,7 +145,7 @@ test('what users did is found in all parts together, each cell once', async () =
   const kernel = await work();
   const lines = await linesOf(journal);
   const text = lines.map((line) => JSON.stringify(line)).join('\n');
-  const { sessions } = workOfHistories((await parseJournal(`${text}\n`, 'journal')).map(historyOf));
+  const { sessions } = recordedWork((await parseJournal(`${text}\n`, 'journal')).map(historyOf));
   const [session] = sessions.values();
   assert.equal([sessions.size, session!.id, session!.user], [1, kernel, 'ann']);
   assert.is(session!.cells.length, 5);

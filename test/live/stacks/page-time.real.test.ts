@@ -44,7 +44,7 @@ testWithPart(
       await page.getByLabel('the policy were').selectOption('reservation');
       await page.getByRole('button', { name: 'Simulate', exact: true }).click();
       await page.getByText(/Simulated with reservation on at most 3 hosts/).waitFor();
-      await page.getByText(/Recorded: .*, 1 cells? answered/).waitFor();
+      await page.getByRole('row', { name: 'cells completed 1 1' }).waitFor();
 
       // The gateway that comes next has another page.
       const loaded = page.waitForEvent('load', { timeout: 60_000 });
