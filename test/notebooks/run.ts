@@ -103,7 +103,7 @@ async function openMoving(system: System, moves: Moves, name: string): Promise<K
     if (last !== '' && executor !== last) moves.moved++;
     else if (last !== '' && pin !== undefined) {
       moves.pinned++;
-      if (!moves.tied.has(name)) moves.tied.set(name, pin);
+      if (!moves.tied.has(name) && !pin.includes('state lags')) moves.tied.set(name, pin);
     }
     last = executor;
     lastPins = pinned;

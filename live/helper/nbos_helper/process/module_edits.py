@@ -101,6 +101,8 @@ def common_source(saved: str, own: str) -> str:
 
 def watch_new_modules(reloader: Any) -> None:
     """%autoreload notes only the imports of cells, and would miss the first edit of the others."""
+    # It would take the next cell for their import, and so miss an edit during that cell.
+    Autoreload.magics().loaded_modules.update(IMPORTED)
     sources = sources_of_autoreload()
     for name in IMPORTED.keys() - reloader.modules_mtimes.keys():
         with contextlib.suppress(OSError):

@@ -177,9 +177,12 @@ class Autoreload:
     """The mode of %autoreload, once its extension is loaded."""
 
     @staticmethod
+    def magics():
+        return HELPER.shell.magics_manager.registry.get('AutoreloadMagics')
+
+    @staticmethod
     def reloader():
-        return getattr(HELPER.shell.magics_manager.registry.get('AutoreloadMagics'), '_reloader',
-                       None)
+        return getattr(Autoreload.magics(), '_reloader', None)
 
     @staticmethod
     def is_on() -> bool:

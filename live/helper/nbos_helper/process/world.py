@@ -191,7 +191,8 @@ class Drift:
         """
         LOADED_PACKAGES.look()
         packages = sorted(LOADED_PACKAGES.outdated & Versions.of_packages().keys())
-        modules = [name for name in Sources.edited_on_disk() if not is_autoreloaded(name)]
+        # Also under %autoreload, until the next cell: only here can it patch functions in place.
+        modules = Sources.edited_on_disk()
         reasons = [
             f'the {kind}{"s" * (len(names) > 1)} {listed(names, ", ")} changed on disk after the '
             'import, so only this process has the old code'
