@@ -1,9 +1,9 @@
 // The command `nbos`: parses the command line, handles signals and prints errors.
 import { existsSync, readFileSync } from 'node:fs';
 import yargs from 'yargs';
-import { nearestWord } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
 import { lackOfMemory, watchHeap } from '../experiments/run/memory.ts';
+import { nearestWord } from '../traces/files/suggest.ts';
 import { addAllCommands, GLOBAL_FLAGS } from './all-commands.ts';
 import { interruption, type Program } from './arguments.ts';
 import { groupedHelp, SHORT_HELP } from './help.ts';

@@ -1,9 +1,9 @@
 import type { PartialConfig } from '../core/config/options.ts';
-import { suggestion } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
 import { DEFAULT_REPORTS, REPORTS, type ReportName } from '../core/record/columns.ts';
 import { IDEAL } from '../sim/chance/ideal.ts';
 import { modelsOf, SCENARIOS, type ScenarioName, withSizesAsGiven } from '../sim/scenarios.ts';
+import { suggestion } from '../traces/files/suggest.ts';
 import {
   type Arguments,
   amount,

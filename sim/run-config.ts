@@ -6,10 +6,10 @@ import {
   type OptionName,
   type PartialConfig,
 } from '../core/config/options.ts';
-import { suggestion } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
 import { PLACEMENTS } from '../core/placements/index.ts';
 import type { Policy } from '../core/policies/policy.ts';
+import { suggestion } from '../traces/files/suggest.ts';
 import { withSizesAsGiven } from './scenarios.ts';
 
 /**

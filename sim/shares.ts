@@ -1,7 +1,7 @@
-import { suggestion } from '../core/config/suggest.ts';
 import { NbosError } from '../core/errors.ts';
 import type { UserShared } from '../core/events.ts';
 import type { State } from '../core/state/state.ts';
+import { suggestion } from '../traces/files/suggest.ts';
 import type { Trace } from '../traces/native/trace.ts';
 
 /**

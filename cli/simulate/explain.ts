@@ -1,8 +1,8 @@
-import { suggestion } from '../../core/config/suggest.ts';
 import type { Effect } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import { type RunHistory, readHistory } from '../../experiments/fidelity/run-history.ts';
+import { suggestion } from '../../traces/files/suggest.ts';
 import { type Arguments, demandedText } from '../arguments.ts';
 import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
 import { explainFromRecord, recordedHops } from './explanation-from-record.ts';

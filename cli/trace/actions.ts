@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises';
 import { OPTIONS } from '../../core/config/options.ts';
-import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { OnProgress } from '../../traces/files/input.ts';
+import { suggestion } from '../../traces/files/suggest.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
 import { type LoadedTrace, loadTrace } from '../../traces/formats/load.ts';
 import { checkTrace, type Finding } from '../../traces/inspect/check.ts';

@@ -1,5 +1,5 @@
-import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
+import { suggestion } from '../../traces/files/suggest.ts';
 import {
   IMPORT_OPTIONS,
   type ImportOption,

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
+import { suggestion } from '../../traces/files/suggest.ts';
 import { readExperiment } from '../matrix/matrix.ts';
 import { type Study, studyOf } from '../report/study.ts';
 import { faultStudy } from './faults.ts';

@@ -1,9 +1,9 @@
 import { DURATION_FORM, formatDuration, parseDuration } from '../../core/config/duration.ts';
-import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { SUMMARY_COLUMNS } from '../../core/record/columns.ts';
 import { delayMinutes } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
+import { suggestion } from '../../traces/files/suggest.ts';
 
 /** A service-level target for capacity planning, such as `delay.p95<30s`. */
 export interface Target {

@@ -1,9 +1,9 @@
 import { isAbsolute, join } from 'node:path';
 import { z } from 'zod';
 import { parseDuration } from '../../core/config/duration.ts';
-import { nearestWord, suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { SCENARIOS, type ScenarioName } from '../../sim/scenarios.ts';
+import { nearestWord, suggestion } from '../../traces/files/suggest.ts';
 import {
   IMPORT_OPTIONS,
   type ImportOption,

@@ -1,34 +1,8 @@
-import fc from 'fast-check';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { durationOf, formatDuration, parseDuration } from '../../core/config/duration.ts';
-import { editDistance, nearestWord, suggestion } from '../../core/config/suggest.ts';
+import { nearestWord, suggestion } from '../../traces/files/suggest.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
-
-test('edit distance counts inserts, deletes, replacements and swaps', () => {
-  const cases: [string, string, number][] = [
-    ['', 'abc', 3],
-    ['hosts', 'hosst', 1],
-    ['replica', 'replicas', 1],
-    ['kitten', 'sitting', 3],
-    ['same', 'same', 0],
-  ];
-  for (const [a, b, distance] of cases) assert.is(editDistance(a, b), distance, `${a} ${b}`);
-});
-
-test('edit distance is symmetric, 0 only for equal words, at most the longer length', () => {
-  const word = fc.string({ maxLength: 8 });
-  fc.assert(
-    fc.property(word, word, (a, b) => {
-      const distance = editDistance(a, b);
-      assert.is(distance, editDistance(b, a));
-      assert.is(distance === 0, a === b);
-      assert.ok(distance <= Math.max(a.length, b.length));
-      assert.ok(distance >= Math.abs(a.length - b.length));
-    }),
-    { seed: 7 },
-  );
-});
 
 test('suggests the nearest word, or the list', () => {
   const words = ['reservation', 'batch-fcfs', 'notebookos', 'lcp'];

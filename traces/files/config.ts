@@ -3,11 +3,11 @@ import { type JSONVisitor, visit } from 'jsonc-parser';
 import type { z } from 'zod';
 import type { Option } from '../../core/config/option.ts';
 import { OPTIONS, type PartialConfig } from '../../core/config/options.ts';
-import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { formOf, MEMBERS, schemaOf } from './config-schema.ts';
 import { parseJson, TOO_DEEP } from './json.ts';
 import { isRemovedOption, withoutRemovedOptionsAloud } from './removed-options.ts';
+import { suggestion } from './suggest.ts';
 
 /**
  * Definitions of configuration options, by name: the scheduler's and the simulator's options, and

@@ -1,7 +1,7 @@
 import type { PartialConfig } from '../../core/config/options.ts';
-import { suggestion } from '../../core/config/suggest.ts';
 import { NbosError } from '../../core/errors.ts';
 import { parseConfig } from './config.ts';
+import { suggestion } from './suggest.ts';
 
 /**
  * Validates the arguments of the JavaScript API as the command line validates its own. Invalid

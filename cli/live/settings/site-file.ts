@@ -1,13 +1,13 @@
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
 import { OPTIONS, type PartialConfig } from '../../../core/config/options.ts';
-import { suggestion } from '../../../core/config/suggest.ts';
 import { NbosError } from '../../../core/errors.ts';
 import { GRANT_SECTIONS } from '../../../live/grants/settings.ts';
 import { LIVE_OPTIONS } from '../../../live/options.ts';
 import { bracketed, isWildcard, parseAddress } from '../../../live/wire/addresses.ts';
 import { parseConfig, readJson } from '../../../traces/files/config.ts';
 import { withoutRemovedOptions } from '../../../traces/files/removed-options.ts';
+import { suggestion } from '../../../traces/files/suggest.ts';
 import { type Arguments, textOf } from '../../arguments.ts';
 import { settingsOf } from './flags.ts';
 import { siteSchema } from './schema.ts';

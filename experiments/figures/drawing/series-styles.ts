@@ -1,5 +1,5 @@
-import { suggestion } from '../../../core/config/suggest.ts';
 import { NbosError } from '../../../core/errors.ts';
+import { suggestion } from '../../../traces/files/suggest.ts';
 import { INK } from './theme.ts';
 
 /** How the lines, bars and points of one policy are drawn, in every figure of a report. */

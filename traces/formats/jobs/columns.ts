@@ -1,6 +1,6 @@
 import { shellWord } from '../../../core/config/shell-word.ts';
-import { nearestWord } from '../../../core/config/suggest.ts';
 import { NbosError } from '../../../core/errors.ts';
+import { nearestWord } from '../../files/suggest.ts';
 import { columnIn, keyOf } from '../../tables/header.ts';
 
 /** The length in milliseconds of each time unit that a column of a job table may use. */

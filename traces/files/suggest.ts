@@ -1,23 +1,10 @@
-/**
- * Edits (insert, delete, replace, swap of neighbours) between two words: the optimal string
- * alignment distance, in O(|a|·|b|).
- */
-export function editDistance(a: string, b: string): number {
-  let before: number[] = [];
-  let last = Array.from({ length: b.length + 1 }, (_, column) => column);
-  for (let row = 1; row <= a.length; row++) {
-    const next = [row];
-    for (let column = 1; column <= b.length; column++) {
-      const same = a[row - 1] === b[column - 1] ? 0 : 1;
-      let min = Math.min(last[column]! + 1, next[column - 1]! + 1, last[column - 1]! + same);
-      if (a[row - 1] === b[column - 2] && a[row - 2] === b[column - 1] && row > 1 && column > 1)
-        min = Math.min(min, before[column - 2]! + 1);
-      next.push(min);
-    }
-    before = last;
-    last = next;
-  }
-  return last[b.length]!;
+import leven from 'leven';
+
+/** Edits between two words. Two letters that changed places count as one. */
+function editDistance(a: string, b: string): number {
+  const sorted = (word: string): string => [...word].sort().join('');
+  const distance = leven(a, b);
+  return distance === 2 && sorted(a) === sorted(b) ? 1 : distance;
 }
 
 /**
