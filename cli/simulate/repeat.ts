@@ -15,7 +15,6 @@ import { Engine } from '../../sim/engine.ts';
 import { fitToCluster } from '../../sim/fit.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import { withoutRemovedOptionsAloud } from '../../traces/files/removed-options.ts';
-import { withoutGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { NoteList } from '../../traces/native/notes.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { type RunRecord, readRun } from '../../traces/runs/run-folder.ts';
@@ -68,9 +67,8 @@ export async function traceOfRun(
   const moved = textOf(given, 'trace');
   const spec = moved === undefined ? source.trace : { ...source.trace, path: moved };
   try {
-    const { trace: loaded } = await loadSource(given, spec, source);
+    const { trace: whole } = await loadSource(given, spec, source);
     const traceHash = (record['trace'] as { hash?: string } | undefined)?.hash;
-    const whole = loaded.hash === traceHash ? loaded : withoutGpuMemory(loaded);
     if (whole.hash === traceHash) return whole;
     return `${'path' in spec ? spec.path : 'the synthetic trace'} is not the trace of the run`;
   } catch (error) {

@@ -5,8 +5,8 @@ import * as assert from 'uvu/assert';
 import type { SiteReport } from '../../experiments/capacity/site-page.ts';
 import { loadTrace, simulate } from '../../experiments/index.ts';
 import { modelsOf } from '../../sim/scenarios.ts';
-import { withoutGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
+import { withoutGpuMemory } from '../traces/rows.ts';
 import { put, scratchFolder } from '../traces/scratch.ts';
 import { nbosHere, works } from './here.ts';
 
@@ -106,7 +106,7 @@ test('a trace that an earlier release imported has its median size, with a warni
   assert.match(await works(['plan', '--trace', old, ...SERVER, ...flags]), 'import it again');
 });
 
-test('explain repeats a run of a recorded log whose run.json lacks modelSizesFrom', async () => {
+test('explain uses the record of a run whose log is now imported with model sizes', async () => {
   const path = recorded(14_000);
   const out = join(SCRATCH, 'run');
   await simulate({
@@ -123,7 +123,7 @@ test('explain repeats a run of a recorded log whose run.json lacks modelSizesFro
   put(join(out, 'run.json'), JSON.stringify(run));
   const told = await nbosHere(['explain', out, '--session', 'k7', '--cell', '30']);
   assert.is(told.status, 0, told.stderr);
-  assert.not.match(told.stdout + told.stderr, 'From the record alone');
+  assert.match(told.stdout + told.stderr, 'From the record alone');
 });
 
 test.run();

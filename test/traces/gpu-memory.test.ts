@@ -6,13 +6,14 @@ import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
 import { loadTrace } from '../../traces/formats/load.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
-import { scaleGpuMemory, withoutGpuMemory } from '../../traces/native/gpu-memory.ts';
+import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { NoteList } from '../../traces/native/notes.ts';
 import { fitToHosts } from '../../traces/native/oversize.ts';
 import { withMoreUsers } from '../../traces/native/population.ts';
 import { resample, splitSessions, windowOf } from '../../traces/native/sample.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { writeNativeTrace } from '../../traces/native/writer.ts';
+import { withoutGpuMemory } from './rows.ts';
 import { put, refuses, scratchFolder } from './scratch.ts';
 
 const SCRATCH = scratchFolder();

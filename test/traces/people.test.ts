@@ -1,9 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { withoutGpuMemory } from '../../traces/native/gpu-memory.ts';
 import { gapsOf } from '../../traces/native/measures.ts';
 import { synthesize } from '../../traces/synthesize/index.ts';
 import { PEOPLE_NAMES } from '../../traces/synthesize/people.ts';
+import { withoutGpuMemory } from './rows.ts';
 
 const LAB = { profile: 'lab', sessions: 40, hours: 72, seed: 1 } as const;
 const sum = (values: Float64Array): number => values.reduce((a, b) => a + b, 0);

@@ -1,4 +1,5 @@
 import { type LoadOptions, loadTrace } from '../../traces/formats/load.ts';
+import { traceHash } from '../../traces/native/columns.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
 import { dataFile } from './scratch.ts';
 
@@ -33,4 +34,10 @@ export function counts(notes: readonly ImportNote[]): Record<string, number> {
 /** A fixture of test/data, loaded. */
 export async function load(name: string, options: LoadOptions = {}) {
   return loadTrace(dataFile(name), options);
+}
+
+/** The trace as releases up to 0.4.0 imported it, without any session's GPU memory. */
+export function withoutGpuMemory(trace: Trace): Trace {
+  const changed = { ...trace, sessions: { ...trace.sessions, gpuMemoryMb: undefined } };
+  return { ...changed, hash: traceHash(changed) };
 }

@@ -23,16 +23,8 @@ export function gpuMemoryText(trace: Trace): string {
 /** The trace with each session's known GPU memory multiplied by `factor`. */
 export function scaleGpuMemory(trace: Trace, factor: number): Trace {
   const scaled = (mb: number): number => (mb === UNKNOWN_MB ? mb : Math.round(factor * mb));
-  return withGpuMemory(trace, trace.sessions.gpuMemoryMb?.map(scaled));
-}
-
-/** The trace as releases up to 0.4.0 imported it, without any session's GPU memory. */
-export function withoutGpuMemory(trace: Trace): Trace {
-  return withGpuMemory(trace, undefined);
-}
-
-function withGpuMemory(trace: Trace, gpuMemoryMb: readonly number[] | undefined): Trace {
-  if (trace.sessions.gpuMemoryMb === undefined) return trace;
+  const gpuMemoryMb = trace.sessions.gpuMemoryMb?.map(scaled);
+  if (gpuMemoryMb === undefined) return trace;
   const changed = { ...trace, sessions: { ...trace.sessions, gpuMemoryMb } };
   return { ...changed, hash: traceHash(changed) };
 }
