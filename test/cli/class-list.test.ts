@@ -36,6 +36,7 @@ test('the headings of a spreadsheet choose the column, and become no users', asy
 test("Excel's encodings are read", async () => {
   assert.equal(await namesIn(Buffer.from('Name;Login\r\nJ;jörg', 'latin1')), ['jörg']);
   assert.equal(await namesIn(Buffer.from('\ufeffName\tLogin\r\nJ\tjörg', 'utf16le')), ['jörg']);
+  assert.equal(await namesIn('jörg'.normalize('NFD')), ['jörg']);
 });
 
 test('a user whose name is a heading hides nobody above', async () => {

@@ -50,6 +50,7 @@ test('files of other programs are named for what they are, with what makes a tab
     ['\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1', /is a spreadsheet workbook/, /Save its sheet as CSV/],
     ['<!DOCTYPE html>\n<html>\n', /is a web page/, /Download the file itself/],
     ['version https://git-lfs.github.com/spec/v1\noid 1\n', /a Git LFS pointer/, /git lfs pull/],
+    ['\x1b[1mid,user\x1b[0m\n', /colour codes/, /without colours/],
     ['\x01\x02\x03,\x04\n', /binary data; expected text/, /./],
   ];
   for (const [start, message, hint] of kinds)

@@ -47,15 +47,18 @@ export async function* decodeText(
       if (decoder.encoding !== 'utf-8') onEncoding?.(decoder.encoding);
     }
     const chunk = decoder ? Buffer.from(decoder.decode(bytes, { stream: true })) : bytes;
-    if (isMac === undefined && BINARY.test(chunk.toString('latin1', 0, START_BYTES)))
-      throw new NbosError(
-        'file-corrupt',
-        `${path}: binary data; expected text`,
-        'Check that the right file was named.',
-      );
+    if (isMac === undefined) refuseBinary(path, chunk.toString('latin1', 0, START_BYTES));
     isMac ??= hasMacLines(chunk);
     yield isMac ? withNewlines(chunk) : chunk;
   }
+}
+
+function refuseBinary(path: string, start: string): void {
+  if (!BINARY.test(start)) return;
+  const [found, hint] = start.includes('\x1b[')
+    ? ["a terminal's colour codes", 'Export it again without colours.']
+    : ['binary data', 'Check that the right file was named.'];
+  throw new NbosError('file-corrupt', `${path}: ${found}; expected text`, hint);
 }
 
 /** Names are too short to tell code pages apart: chardet takes "søren" for Central European. */

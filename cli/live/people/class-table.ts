@@ -164,7 +164,8 @@ async function wholeText(file: string): Promise<string> {
     if (bytes > MAX_BYTES)
       throw new NbosError('usage', `${file} is too large for a list of users`, 'Check the path.');
   }
-  return new TextDecoder().decode(Buffer.concat(chunks)).replaceAll(/\r\n?/g, '\n');
+  // macOS may write a letter and its accent as two characters, which no user name has.
+  return Buffer.concat(chunks).toString().normalize().replaceAll(/\r\n?/g, '\n');
 }
 
 function unclear(file: string, why: string, rows: readonly string[][]): NbosError {
