@@ -3,7 +3,6 @@ import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { kindOf, type OnProgress } from '../files/input.ts';
 import { warnOfUnknownKeys } from '../files/script-input.ts';
-import { shortNumber } from '../files/text-table.ts';
 import { NoteList } from '../native/notes.ts';
 import { fitToHosts } from '../native/oversize.ts';
 import { scaleArrivals, splitSessions } from '../native/sample.ts';
@@ -127,11 +126,10 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
 
 /** A trace that asks for other GPU time than its source would mislead every study of it. */
 function refuseDemandChanges(notes: NoteList, faults: FaultList): void {
-  for (const { code, message, count, first } of notes.demandChanges()) {
-    const what = `${message} (${shortNumber(count)} in all)`;
+  for (const { code, message, first } of notes.demandChanges()) {
     const hint =
       'This changes the demand for GPUs. Correct the export, or accept that with --bad-rows drop.';
-    faults.take(new RowFault('trace-bad-value', first, what, code, hint));
+    faults.take(new RowFault('trace-bad-value', first, message, code, hint));
   }
 }
 
