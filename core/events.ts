@@ -390,11 +390,11 @@ export interface SessionPinned {
   pinned: boolean;
   /**
    * Restricts migration of the replica that ran the latest cell. `preferred`: the policy does not
-   * move the replica, but a waiting cell or an operator may. `sticky`: the same, and cells run on
-   * the replica whenever it has room. `tied`: a move would lose something, so cells and drains wait
-   * without a limit, unless the host is leaving. `required`: the same even then.
+   * move the replica, but a waiting cell or an operator may. `tied`: a move would lose something,
+   * so cells and drains wait without a limit, unless the host is leaving. `required`: the same even
+   * then.
    */
-  stays?: 'preferred' | 'sticky' | 'tied' | 'required';
+  stays?: 'preferred' | 'tied' | 'required';
 }
 /** Reports what a replica's process keeps on its host's GPUs, to correct the scheduler's state. */
 export interface GpusKept {

@@ -53,8 +53,8 @@ function act(state: State, action: PolicyAction): void {
       break;
     }
     case 'hibernate': {
-      const { id, active, pinned, stays, kernel } = notebookOf(state, action);
-      if (active === -1 && !pinned && stays !== 'sticky' && kernel === 'placed')
+      const { id, active, pinned, kernel } = notebookOf(state, action);
+      if (active === -1 && !pinned && kernel === 'placed')
         state.effects.push({ kind: 'hibernate', session: id });
       break;
     }

@@ -95,8 +95,8 @@ export class SimCluster {
     this.latencies = latencies;
     this.faults = faults;
     this.traits = new SessionTraits(trace, latencies, config);
-    this.cards = new GpuCosts(config, trace.sessions.count, latencies, this.traits);
     this.habits = new GpuHabits(trace, config, this.traits);
+    this.cards = new GpuCosts(config, trace.sessions.count, latencies, this.traits, this.habits);
     this.shared = state.sharesGpus
       ? new SharedRuns({
           state,

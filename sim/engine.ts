@@ -334,7 +334,7 @@ export class Engine {
       user: this.readsJobs ? sessions.user[session]! - 1 : undefined,
     });
     if (this.core.state.sharesGpus && this.cluster.habits.stays(session))
-      this.dispatch({ kind: 'session-pinned', at, session, pinned: false, stays: 'sticky' });
+      this.dispatch({ kind: 'session-pinned', at, session, pinned: true, stays: 'tied' });
     this.workload.sessionOpened(session);
     if (this.randomFaults) this.armCrash(session, 0, at);
   }

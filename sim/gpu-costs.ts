@@ -1,7 +1,9 @@
 import type { Config } from '../core/config/options.ts';
 import type { Execute, GpuPlan } from '../core/effects.ts';
 import type { GpuWork, ProcessFacts } from '../core/state/kept.ts';
+import type { GpuHabits } from './chance/gpu-habits.ts';
 import type { Latencies } from './chance/latency.ts';
+
 import type { SessionTraits } from './chance/session-traits.ts';
 import { HostDisk } from './host-disk.ts';
 import type { Run } from './run.ts';
@@ -16,6 +18,7 @@ export class GpuCosts {
   readonly #config: Config;
   readonly #latencies: Latencies;
   readonly #traits: SessionTraits;
+  readonly #habits: GpuHabits;
   /** by session: number of the latest cell that ran on GPUs; -1 before the first */
   readonly #cell: Int32Array;
   /** by session: id of the container in which its latest GPU cell ran; -1 before the first */
@@ -41,8 +44,15 @@ export class GpuCosts {
   /** by session: the disk that takes its saves; undefined before its first save */
   readonly #disk: (HostDisk | undefined)[];
 
-  constructor(config: Config, sessions: number, latencies: Latencies, traits: SessionTraits) {
+  constructor(
+    config: Config,
+    sessions: number,
+    latencies: Latencies,
+    traits: SessionTraits,
+    habits: GpuHabits,
+  ) {
     this.#config = config;
+    this.#habits = habits;
     this.#latencies = latencies;
     this.#traits = traits;
     this.#cell = new Int32Array(sessions).fill(-1);
@@ -112,7 +122,7 @@ export class GpuCosts {
   }
 
   canRestart(session: number): boolean {
-    return !this.#latencies.isPinned(session);
+    return !this.#latencies.isPinned(session) && !this.#habits.stays(session);
   }
 
   /** GPU memory that a running cell uses: the size of its model, excluding CUDA contexts. */

@@ -50,8 +50,7 @@ function mustRebuild(state: State, session: Session, index: number, { need }: Ex
 export function chooseExecutor(state: State, session: Session, execution: Execution): number {
   const last = session.lastReplica;
   const lastCan = last !== -1 && canLead(state, session, last, execution);
-  const isTied = session.pinned || session.stays === 'sticky';
-  if (lastCan && (isTied || staysWithModel(state, session, execution))) return last;
+  if (lastCan && (session.pinned || staysWithModel(state, session, execution))) return last;
   if (state.policy.executor !== undefined && !execution.moves) {
     const chosen = policyExecutor(state, session, execution);
     if (chosen !== undefined) return chosen;

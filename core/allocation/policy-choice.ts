@@ -32,7 +32,7 @@ function requestOf(state: State, cell: Execution, [first]: readonly Offer[]): Gp
     neededMb: Math.max(neededMb, isNewcomer(candidate, claim) ? 0 : claim.needMb),
     load: loadOf(session),
     usualRunMs,
-    prefersLast: session.stays === 'sticky',
+    prefersLast: session.stays === 'tied',
   });
 }
 

@@ -59,12 +59,12 @@ export const GPU_OPTIONS = inGroup('cards', {
       'share of the sessions that use a shared GPU only through scripts, unless the trace gives the peak',
   },
   stayingShare: {
-    default: 0.7,
+    default: 0.25,
     fraction: true,
     max: 1,
-    source: 'guess',
+    source: 'measured',
     meaning:
-      'share of the sessions that never leave a shared GPU by choice, because of an untested import or an autograd graph',
+      'share of the sessions that never leave a shared GPU, because a move would lose something',
   },
   cellGpuLoad: {
     default: 0,

@@ -98,7 +98,7 @@ export interface Session {
   /**
    * how firmly the replica that ran the latest cell must stay on its host (see `SessionPinned`)
    */
-  stays?: 'preferred' | 'sticky' | 'tied' | 'required' | undefined;
+  stays?: 'preferred' | 'tied' | 'required' | undefined;
   /** the kernel must not be placed (see `KernelAway`); only the live system sets this */
   isAway?: boolean;
   /** see `SessionOpened`; only the live system sets this */

@@ -59,12 +59,7 @@ const VARIATIONS = {
     unparkGbPerS: 0.75,
   },
   'no peaks, oversized batches or scripts': TIDY,
-  'the same, at full load, without moves or parking': {
-    ...TIDY,
-    cellGpuLoad: 1,
-    stayingShare: 1,
-    parking: false,
-  },
+  'the same, at full load, without parking': { ...TIDY, cellGpuLoad: 1, parking: false },
   ...CRAMPED,
 };
 

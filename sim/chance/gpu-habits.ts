@@ -68,7 +68,7 @@ export class GpuHabits {
     return isWholeAtOnce ? 1 : this.#config.growthCells;
   }
 
-  /** Whether an untested import or an autograd graph forbids moving the notebook by choice. */
+  /** Whether a move would lose something, so that the notebook's cells wait for its own GPU. */
   stays(session: number): boolean {
     const isModelled = this.#config.gpuSharing === 'managed';
     return isModelled && this.#draw(STREAMS.stays, session) < this.#config.stayingShare;

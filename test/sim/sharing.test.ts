@@ -138,7 +138,13 @@ test('a cell that outgrows the room beside a running one waits, or fails once wi
 
 test('without parking, a process that has waited and failed can be ended for a neighbour', async () => {
   const lesson = synthesize({ profile: 'class-lesson', sessions: 24, hours: 24, seed: 12_007 });
-  const options = { gpusPerHost: 4, growthCells: 3, stayingShare: 1, parking: false, seed: 12_007 };
+  const options = {
+    gpusPerHost: 4,
+    growthCells: 3,
+    stayingShare: 0.25,
+    parking: false,
+    seed: 12_007,
+  };
   const { of } = await run(lesson, 5, options);
   assert.ok(of('oom_errors') > 0);
 });

@@ -192,7 +192,8 @@ class LibraryTables:
                     yield from self.tables_of_class((module, name), value)
             elif kind is not types.ModuleType and SETTINGS_NAME.search(name):
                 attributes = namespace_of(value)
-                if attributes:
+                # An object that has only its class's defaults so far has an empty dict of its own.
+                if attributes is namespace_of(value):
                     EXPORTS.setdefault(id(value), (module, name))
                     yield from self.new_table((module, name), attributes, True)
 

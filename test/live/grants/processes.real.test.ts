@@ -273,7 +273,8 @@ testWithPart(test, missing, 'a kernel outlives the removal of its environment', 
     JSON.stringify(await site.system.kernel(ofOther.id)).includes('is not offered any more'),
   );
   site.describe(settings);
-  assert.match(await kept, /^NotebookOS: .* had failed verification: .*[^.]\.\n7\n$/);
+  const text = await kept;
+  assert.match(text, /^NotebookOS: .* had failed verification: .*[^.]\.\n7\n$/, text);
 });
 
 test.run();
