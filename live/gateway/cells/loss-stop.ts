@@ -32,7 +32,10 @@ export function lossesAfter({ notices, meta }: LiveKernel, cell: Cell): KernelNo
   if (decision?.type === 'abort') {
     const { reason, attempt } = decision.entry;
     // The error of a cell that has ended with its process names that process's pins.
-    if (PROCESS_LOST.includes(reason) && isCounted(cell.submit)) notices.accept('pins');
+    if (PROCESS_LOST.includes(reason) && isCounted(cell.submit)) {
+      notices.accept('pins');
+      notices.forgetHeld();
+    }
     const isStopped = reason === 'rejected' && attempt > 0 && meta.language !== 'python';
     if (isStopped && runsUsersCode(cell)) notices.takeLosses();
     return [];

@@ -84,7 +84,6 @@ export class PendingNotices {
   /** Call when the user has asked for a loss, or an error has reported it. */
   accept(what: 'pins' | 'all'): void {
     if (this.#accepted !== 'all') this.#accepted = what;
-    this.forgetHeld();
   }
 
   /** The losses that only the gateway knows of. The new process finds the values left behind. */
@@ -187,7 +186,9 @@ export class PendingNotices {
     // The cell may start again, as when it asks for a GPU.
     this.#accepted = this.accepted;
     const all = this.#all;
-    this.#all = this.#accepted === 'all' ? [] : all.filter(isLoss);
+    const isAccepted = ({ kind }: KernelNotice): boolean =>
+      this.#accepted === 'all' || (this.#accepted === 'pins' && kind === 'left-behind');
+    this.#all = all.filter((each) => isLoss(each) && !isAccepted(each));
     return all.filter((each) => !this.#all.includes(each));
   }
 }
