@@ -82,7 +82,7 @@ function sumSessions(state: State, on: SumsOn): void {
     );
     assert(!forgotten, `session ${session.id}: a missing replica that nothing will place`);
     assert(
-      session.waitingSince === -1 || state.placementQueue.includes(session.id),
+      session.waitingSince === -1 || state.placementQueue.has(session),
       `session ${session.id}: waits for hosts outside the queue`,
     );
   }

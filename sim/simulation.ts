@@ -298,7 +298,7 @@ function closeRun(
   const unsent = traceCells - engine.workload.submitted;
   return [
     `the run cannot drain: ${stuck} cells wait for something that will never come ` +
-      `(${state.queue.size} for GPUs, ${state.placementQueue.length} kernels for hosts)` +
+      `(${state.queue.size} for GPUs, ${state.placementQueue.size} kernels for hosts)` +
       (unsent > 0
         ? `, so their users never submitted ${unsent} of the trace's ${traceCells} cells`
         : ''),

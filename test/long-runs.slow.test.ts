@@ -168,7 +168,7 @@ class LongestHead implements Observer {
     if (state === undefined) return;
     const cell = state.queue.oldest()?.id ?? -1;
     if (cell !== this.cell.id) this.cell = { id: cell, since: at };
-    const kernel = state.placementQueue[0] ?? -1;
+    const kernel = state.placementQueue.oldest()?.id ?? -1;
     if (kernel !== this.kernel.id) this.kernel = { id: kernel, since: at };
     if (cell !== -1) this.cellMs = Math.max(this.cellMs, at - this.cell.since);
     if (kernel !== -1) this.kernelMs = Math.max(this.kernelMs, at - this.kernel.since);

@@ -159,7 +159,7 @@ export function runAsNewSite(drawn: RandomRun, watch?: Watcher): void {
 function checkDrained(state: State): void {
   const { totals } = state;
   assert.is(state.queue.size, 0, 'executions wait for GPUs');
-  assert.equal(state.placementQueue, [], 'kernels wait for hosts');
+  assert.is(state.placementQueue.size, 0, 'kernels wait for hosts');
   assert.is(totals.sessionsOpen, 0, 'a session is open');
   for (const execution of state.executions.slots) assert.is(execution.state, 'done');
   assert.is(totals.running, 0);

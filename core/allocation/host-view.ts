@@ -75,7 +75,6 @@ export function hostWithout(
     proc.state = 'parked';
   }
   if (!updatesHeld || !mayHold(trial)) return trial;
-  trial.processes.forEach(copyOf);
-  setHeldDevices(trial, assignHeldGpus(state, trial));
+  setHeldDevices(trial, assignHeldGpus(state, trial, copyOf));
   return trial;
 }

@@ -126,10 +126,15 @@ export function fewestVictims(
   place: Candidate,
   cells: readonly Execution[],
 ): Trial | undefined {
-  const lacking = lackingGpuMillis(cell, place);
+  const isWhole = place.gpu === -1;
+  const lacking = isWhole ? lackingGpuMillis(cell, place.host) : 0;
+  const taken = isWhole ? takenFrom(cell, place.host) : 0;
   const planWithout = (victims: readonly Execution[]): Plan | undefined => {
     const freed = victims.reduce((sum, each) => sum + freedGpuMillis(each), 0);
-    return freed < lacking ? undefined : planAt(state, cell, place, victims);
+    const gpus = victims.reduce((bits, each) => bits | devicesOf(each), 0);
+    return freed < lacking || (taken & ~gpus) !== 0
+      ? undefined
+      : planAt(state, cell, place, victims);
   };
   let victims: Execution[] = [];
   let plan: Plan | undefined;
@@ -147,12 +152,18 @@ export function fewestVictims(
   return { plan, victims };
 }
 
-/** A lower bound on the GPUs that victims must free. It saves most trials on a large cluster. */
-function lackingGpuMillis({ need }: Execution, { host, gpu }: Candidate): number {
-  return gpu === -1 ? need.gpuMillis - host.idle.gpuMillis - 1000 * countBits(host.heldDevices) : 0;
+/** A lower bound on the whole GPUs that victims must free. It saves most trials on a large cluster. */
+export function lackingGpuMillis({ need }: Execution, host: Host): number {
+  return need.gpuMillis - host.idle.gpuMillis - 1000 * countBits(host.heldDevices);
 }
 
-function freedGpuMillis({ claim, need }: Execution): number {
+/** The whole GPUs on which a suspended cell must resume and that others have, as a bit set. */
+export function takenFrom({ state, need, turn }: Execution, host: Host): number {
+  if (state !== 'suspended' || need.gpuMillis < 1000) return 0;
+  return turn!.pause!.devices & ~(host.freeDevices | host.heldDevices);
+}
+
+export function freedGpuMillis({ claim, need }: Execution): number {
   return claim === undefined ? need.gpuMillis : 1000;
 }
 
@@ -236,7 +247,7 @@ function harmOf(state: State, victim: Execution): number {
 
 /** A cheap lower bound on the harm in this place, so that most hosts need no trial. */
 function minHarmAt(state: State, cell: Execution, place: Candidate): number {
-  const lacking = lackingGpuMillis(cell, place);
+  const lacking = place.gpu === -1 ? lackingGpuMillis(cell, place.host) : 0;
   if (lacking <= 0) return 0;
   let min = Number.POSITIVE_INFINITY;
   for (const each of state.runs!.on(place.host.id))

@@ -3,6 +3,7 @@ import {
   endExecutionReservations,
   maxReserved,
   reserveForExecution,
+  reserversOf,
 } from '../hosts/reservations.ts';
 import {
   fewestHostsOf,
@@ -69,7 +70,7 @@ function roomWithNewHosts(
  */
 export function withdrawRivalReservations(state: State, oldest: Execution): void {
   if (state.reservations === oldest.reserved.length) return;
-  const rivals = oldest.parts === undefined ? state.queue.gangs : state.executions.slots;
+  const rivals = oldest.parts === undefined ? state.queue.gangs : reserversOf(state);
   for (const rival of rivals) if (rival !== oldest) endExecutionReservations(state, rival);
 }
 

@@ -1,6 +1,7 @@
 import { isPlaceOf } from '../allocation/candidates.ts';
 import { candidatesFor, hasCapacity } from '../allocation/plan.ts';
 import { findPreemption, type Preemption } from '../allocation/preempt.ts';
+import { VictimFilter } from '../allocation/victim-filter.ts';
 import { haveSameUser, isJobInLine } from '../fair-share/jobs.ts';
 import { maxMbOf } from '../fair-share/time-slices.ts';
 import { SHORT_CELL_MS } from '../gpus/booking.ts';
@@ -26,27 +27,34 @@ const SHORT_QUEUE = 3;
  */
 export function preemptCells(state: State): void {
   if (state.queue.size === 0 || !mayPreempt(state)) return;
-  const waiting = state.queue.inOrder();
+  const claimants = state.queue.front(MAX_CLAIMANTS);
+  const filter = new VictimFilter(state);
   // Whole GPUs stand idle while they are reserved, so only one cell may reserve them in advance.
   let mayAwait = true;
-  for (const [rank, cell] of waiting.entries()) {
+  for (const cell of claimants) {
     if (cell.nomination?.isDue) continue;
-    if (rank >= MAX_CLAIMANTS || cell.isOverQuota || isDeferred(cell)) {
+    const shares = sharesGpu(state, cell);
+    if (cell.isOverQuota || isDeferred(cell) || !(shares || filter.mayPreempt(cell))) {
       setNomination(state, cell, undefined);
       continue;
     }
-    if (canAwaitTimer(state, cell) && sharesGpu(state, cell)) continue;
+    if (shares && canAwaitTimer(state, cell)) continue;
     const places = candidatesFor(state, cell);
     const isWhole = places[0]?.gpu === -1;
     const consent = (mayAwait || !isWhole) && hasWaitedTooLong(state, cell) ? 'later' : 'now';
     const found = findPreemption(state, cell, places, consent);
-    if (found === undefined || (!found.isDue && wouldOvertake(state, cell, waiting))) {
+    if (found === undefined || (!found.isDue && wouldOvertake(state, cell, claimants))) {
       setNomination(state, cell, undefined);
       continue;
     }
     if (isWhole && !found.isDue) mayAwait = false;
     nominateCell(state, cell, found);
+    if (found.isDue) filter.forget(found.plan.host);
   }
+  const outranked = state.nominees.filter(
+    (cell) => !cell.nomination!.isDue && !claimants.includes(cell),
+  );
+  for (const cell of outranked.sort(state.queue.compare)) setNomination(state, cell, undefined);
 }
 
 function nominateCell(

@@ -4,6 +4,7 @@ import { planAfterMigration } from '../allocation/whole-gpus.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { holdGpus } from '../gpus/stuck.ts';
 import { couldEverFit } from '../hosts/admission.ts';
+import { reserversOf } from '../hosts/reservations.ts';
 import { fewestHostsOf } from '../hosts/spread.ts';
 import { isFailing, openKernel, waitStep } from '../kernels/kernel.ts';
 import { rebookCells } from '../sharing/review.ts';
@@ -17,6 +18,7 @@ import { isUsable, type Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
 import type { WaitClass } from '../state/wait-queue.ts';
 import { noteReason, reject, retry } from './answer.ts';
+import { isClosedToClass } from './closed-classes.ts';
 import { explainRefusals } from './explain.ts';
 import { askForGangHosts } from './gang-waiting.ts';
 import { startNominees } from './preemption.ts';
@@ -59,8 +61,7 @@ export function startCells(state: State): void {
   while (hosts.length > 0) hosts.pop();
   marks.freedGpus = 0;
   marks.moves = false;
-  if (hasRoom && state.reservations > 0)
-    serveOutOfTurn(state, ({ reserved }) => reserved.length > 0);
+  if (hasRoom && state.reservations > 0) serveOutOfTurn(state, reserversOf(state));
   if (cells.length === 1) {
     // The usual case: a single cell needs no list or sorting.
     startNext(state, state.executions.slots[cells.pop()!]!, hasRoom, only, freed);
@@ -71,7 +72,10 @@ export function startCells(state: State): void {
   }
   if (hasRoom) serveQueue(state, only, freed, null);
   if (state.draining.length > 0 && state.queue.size > 0)
-    serveOutOfTurn(state, (cell) => needsDrainingHost(state, cell));
+    serveOutOfTurn(
+      state,
+      state.queue.select((cell) => needsDrainingHost(state, cell)),
+    );
   if (marks.fleet) {
     marks.fleet = false;
     askForGangHosts(state);
@@ -79,10 +83,9 @@ export function startCells(state: State): void {
   }
 }
 
-/** Serves the waiting cells that pass `test`, whatever their place in the queue. */
-function serveOutOfTurn(state: State, test: (cell: Execution) => boolean): void {
-  for (const cell of state.queue.select(test))
-    if (serve(state, cell, null) === 'served') stopWaiting(state, cell);
+/** Serves these waiting cells, whatever their place in the queue. */
+function serveOutOfTurn(state: State, cells: readonly Execution[]): void {
+  for (const cell of cells) if (serve(state, cell, null) === 'served') stopWaiting(state, cell);
 }
 
 /**
@@ -179,6 +182,8 @@ function kernelServes(state: State, session: Session, execution: Execution): boo
   }
   if (isUsable(session)) return true;
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
+  if (session.waitingSince !== -1 && !fitsIn(session.need, execution.need))
+    state.placementQueue.hasSmallCells = true;
   execution.state = 'kernel-wait';
   execution.immediate = false;
   noteReason(execution, 'kernel-starting');
@@ -233,6 +238,7 @@ function serveQueue(
     },
     state.config.strictOrder,
     before,
+    (group) => isClosedToClass(state, group, host),
   );
 }
 

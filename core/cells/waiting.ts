@@ -11,6 +11,7 @@ import {
 import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { isOfGpuType } from '../state/gpu-types.ts';
 import type { Host } from '../state/host.ts';
+import { reserverOf } from '../state/ledger.ts';
 import { markFleet } from '../state/marks.ts';
 import { setNomination } from '../state/nominations.ts';
 import { fitsIn, maxOf } from '../state/resources.ts';
@@ -140,7 +141,7 @@ export function reserveForOldest(state: State, hosts: readonly number[]): void {
  */
 export function dropUselessReservation(state: State, host: Host): void {
   if (host.reservedFor === -1 || host.heldDevices === 0) return;
-  const execution = state.executions.slots.find(({ reserved }) => reserved.includes(host.id))!;
+  const execution = reserverOf(state, host);
   if (!couldSuit(state, host, execution)) endExecutionReservations(state, execution);
 }
 

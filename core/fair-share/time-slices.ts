@@ -85,13 +85,17 @@ function objectionByRank(
   if (priority !== victimPriority) return priority > victimPriority ? undefined : 'priority';
   if (urgency === URGENCY.fresh) return undefined;
   const victimStanding = standingOf(state, victim);
-  const weight = weightOf(state, claimant);
-  const { timeSliceMs, usageMemoryMs } = state.config;
-  const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
-  if (standing + turnGpuMillis / weight < victimStanding) return undefined;
+  if (standingAfterTurn(state, claimant) < victimStanding) return undefined;
   if (isOwn) return 'own-work';
   if (standing <= victimStanding) return 'equal-use';
-  return weight === weightOf(state, victim) ? 'more-use' : 'more-of-share';
+  return weightOf(state, claimant) === weightOf(state, victim) ? 'more-use' : 'more-of-share';
+}
+
+/** The standing of the waiting cell's user after the cell has had a turn. */
+export function standingAfterTurn(state: State, claimant: Execution): number {
+  const { timeSliceMs, usageMemoryMs } = state.config;
+  const turnGpuMillis = (claimant.need.gpuMillis * TURN_SLICES * timeSliceMs) / usageMemoryMs;
+  return claimant.turn!.standing + turnGpuMillis / weightOf(state, claimant);
 }
 
 /**

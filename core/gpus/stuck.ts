@@ -24,15 +24,23 @@ export function holdGpus(state: State, host: Host): void {
   }
 }
 
-/** Sets `held` in each of the host's processes, and returns the GPUs that the host must hold. */
-export function assignHeldGpus(state: State, host: Host): number {
+/**
+ * Sets `held` in each of the host's processes, and returns the GPUs that the host must hold.
+ * `writable` gives the record to change, which on a trial host is a copy.
+ */
+export function assignHeldGpus(
+  state: State,
+  host: Host,
+  writable = (proc: TrackedProcess): TrackedProcess => proc,
+): number {
   const usable = host.freeDevices | host.heldDevices;
   let held = 0;
   let misbooked = 0;
   const stuck = stuckProcesses(host.processes, parkedBudgetMb(state, host));
   for (const proc of host.processes) {
-    proc.held = isOnGpu(proc) && (proc.isBusy || stuck.includes(proc)) ? proc.devices & usable : 0;
-    held |= proc.held;
+    const own = isOnGpu(proc) && (proc.isBusy || stuck.includes(proc)) ? proc.devices & usable : 0;
+    if (own !== proc.held) writable(proc).held = own;
+    held |= own;
     if (proc.isBusy || !stuck.includes(proc)) continue;
     for (const gpu of devicesIn(proc.devices & ~usable & ~host.excludedDevices))
       if ((host.sharedMillis[gpu] ?? 0) === 0 && !host.gpus[gpu]?.cells) misbooked++;

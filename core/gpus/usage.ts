@@ -63,6 +63,24 @@ export type MemoryState = (typeof MEMORY_STATES)[number];
 
 /** The usage of the hosts in service at the time `at`, which must not precede the last event. */
 export function clusterUsage(state: State, at: number): ClusterUsage {
+  const waiting = state.queue.inOrder().filter((cell) => cell.need.gpuMillis > 0);
+  return { ...hostUsage(state, at), waiting: waiting.map((cell) => waiterOf(state, cell, at)) };
+}
+
+/** The count and the total `memoryMb` of `ClusterUsage.waiting`, without building a long list. */
+export function waitingTotals(state: State): { cells: number; memoryMb: number } {
+  const totals = { cells: 0, memoryMb: 0 };
+  state.queue.forEach((cell) => {
+    if (cell.need.gpuMillis === 0) return;
+    totals.cells++;
+    // Without a process that stays, a cell has no known size.
+    if (state.keepsGpus) totals.memoryMb += waiterOf(state, cell, state.now).memoryMb;
+  });
+  return totals;
+}
+
+/** `clusterUsage` without the waiting cells. */
+export function hostUsage(state: State, at: number): Omit<ClusterUsage, 'waiting'> {
   const hosts = state.hosts.filter((host) => host.state === 'up' || host.state === 'draining');
   const leases = leasesByHost(state);
   return {
@@ -77,10 +95,6 @@ export function clusterUsage(state: State, at: number): ClusterUsage {
           gpu: proc.cards[0] ?? 0,
         })),
     ),
-    waiting: state.queue
-      .inOrder()
-      .filter((cell) => cell.need.gpuMillis > 0)
-      .map((cell) => waiterOf(state, cell, at)),
   };
 }
 
@@ -234,9 +248,9 @@ function isWaiting({ executions, sessions }: State, session: number): boolean {
 /** A waiting cell, with what it is known to need beyond the memory that it has on GPUs. */
 function waiterOf({ hosts, sessions }: State, cell: Execution, at: number): Holder {
   const { id, replicas, gpuUse } = sessions[cell.session]!;
-  const proc = replicas
-    .flatMap(({ host }) => hosts[host]?.processes ?? [])
-    .find(({ session, keptMb }) => session === id && keptMb > 0);
+  let proc: TrackedProcess | undefined;
+  for (const { host } of replicas)
+    proc ??= hosts[host]?.processes.find(({ session, keptMb }) => session === id && keptMb > 0);
   const keptMb = proc?.keptMb ?? 0;
   const neededMb = Math.max(
     keptMb,

@@ -97,8 +97,7 @@ function endNominations(state: State, host: Host): void {
     endNomination(state, execution);
     if (!execution.started) enterStep(execution, STEP.queue, state.now);
   }
-  for (const id of state.placementQueue) {
-    const session = state.sessions[id]!;
+  for (const session of state.placementQueue) {
     if (session.nominated === host.id) endNomination(state, session);
   }
 }

@@ -1,5 +1,6 @@
 import type { Execution } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
+import { reserverOf } from '../state/ledger.ts';
 import { markClaims, markHost } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
 import { removeFrom, type State } from '../state/state.ts';
@@ -28,7 +29,8 @@ export function maxReserved(
 }
 
 /** Reserves the host, so that only this session may place a replica there. */
-export function reserveForSession(host: Host, session: Session): void {
+export function reserveForSession(state: State, host: Host, session: Session): void {
+  state.placementQueue.markException(session);
   host.reservedForSession = session.id;
   session.reserved.push(host.id);
 }
@@ -38,6 +40,12 @@ export function reserveForExecution(state: State, host: Host, execution: Executi
   host.reservedFor = execution.id;
   execution.reserved.push(host.id);
   state.reservations++;
+  state.reservers.add(execution);
+}
+
+/** The executions that have reserved hosts, in an order that a restored snapshot shares. */
+export function reserversOf({ reservers }: State): Execution[] {
+  return [...reservers].sort((a, b) => a.slot - b.slot);
 }
 
 export function endSessionReservations(state: State, session: Session): void {
@@ -48,6 +56,8 @@ export function endSessionReservations(state: State, session: Session): void {
 }
 
 export function endExecutionReservations(state: State, execution: Execution): void {
+  if (execution.reserved.length === 0) return;
+  state.reservers.delete(execution);
   for (const host of execution.reserved.splice(0)) {
     state.hosts[host]!.reservedFor = -1;
     state.reservations--;
@@ -58,7 +68,9 @@ export function endExecutionReservations(state: State, execution: Execution): vo
 /** Cancels all reservations of a host that is leaving service. */
 export function endReservation(state: State, host: Host): void {
   if (host.reservedFor !== -1) {
-    for (const execution of state.executions.slots) removeFrom(execution.reserved, host.id);
+    const execution = reserverOf(state, host);
+    removeFrom(execution.reserved, host.id);
+    if (execution.reserved.length === 0) state.reservers.delete(execution);
     host.reservedFor = -1;
     state.reservations--;
   }

@@ -15,14 +15,15 @@ import { activeCell } from './kernel.ts';
  */
 export function waiveLimit(state: State): void {
   const { queue, placementQueue, totals, index } = state;
-  if (queue.size + placementQueue.length === 0 || isHostComing(state)) return;
+  if (queue.size + placementQueue.size === 0 || isHostComing(state)) return;
   if (!state.keepsKernels || state.reserves) return;
   let idle = totals.provisionedGpuMillis - totals.allocatedGpuMillis;
+  const fits = (need: Execution['need']): boolean => need.gpuMillis <= idle && index.mayFit(need);
   const waive = (execution: Execution): void => {
-    if (execution.need.gpuMillis > idle || !index.mayFit(execution.need)) return;
-    if (execution.isOverLimit) return;
+    if (execution.isOverLimit || !fits(execution.need)) return;
     idle -= execution.need.gpuMillis;
     execution.isOverLimit = true;
+    placementQueue.markException(state.sessions[execution.session]!);
     markClaims(state);
     markCell(state, execution.slot);
   };
@@ -31,10 +32,13 @@ export function waiveLimit(state: State): void {
     return 'blocked-class' as const;
   };
   queue.pass(({ need }) => index.mayFit(need), tryFirst, false);
-  for (let at = 0; at < placementQueue.length && idle > 0; at++) {
-    const waiting = activeCell(state, state.sessions[placementQueue[at]!]!);
+  placementQueue.pass((session) => {
+    if (idle <= 0) return 'stop';
+    if (!placementQueue.hasSmallCells && !fits(session.need)) return 'skip-group';
+    const waiting = activeCell(state, session);
     if (waiting?.state === 'kernel-wait') waive(waiting);
-  }
+    return 'next';
+  });
 }
 
 /**

@@ -7,7 +7,7 @@ import { reserve, subscribe, unreserve, unsubscribe } from '../state/ledger.ts';
 import { markCell, markClaims, markHost, markKernel } from '../state/marks.ts';
 import { type Replica, type Session, votingReplicas } from '../state/session.ts';
 import { userOf } from '../state/share.ts';
-import { removeFrom, type State } from '../state/state.ts';
+import type { State } from '../state/state.ts';
 
 /** Opens and stops kernels, and records their replicas' subscriptions on hosts. */
 
@@ -109,19 +109,14 @@ export function awaitHosts(state: State, session: Session): void {
   session.waitingAs = isNew
     ? `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${gpuType}${count}`
     : `kernel ${id}`;
-  state.placementQueue.push(id);
-  const { placementNeeds } = state;
-  placementNeeds.set(session.waitingAs, (placementNeeds.get(session.waitingAs) ?? 0) + 1);
+  state.placementQueue.add(session);
   markActive(state, session);
 }
 
 /** Takes the kernel out of the placement queue. */
 export function stopAwaitingHosts(state: State, session: Session): void {
   if (session.waitingSince === -1) return;
-  removeFrom(state.placementQueue, session.id);
-  const left = state.placementNeeds.get(session.waitingAs)! - 1;
-  if (left === 0) state.placementNeeds.delete(session.waitingAs);
-  else state.placementNeeds.set(session.waitingAs, left);
+  state.placementQueue.remove(session);
   session.waitingSince = -1;
   session.firstSince = -1;
   endNomination(state, session);

@@ -63,9 +63,8 @@ function place(state: State, session: Session): void {
     return;
   }
   if (tryPlace(state, session)) return;
-  const isFull = state.placementQueue.length >= state.config.placementQueueLimit;
-  const hasNone = session.replicas.every((replica) => replica.state === 'missing');
-  if (isFull && hasNone && session.migrations.length === 0) {
+  const isFull = state.placementQueue.size >= state.config.placementQueueLimit;
+  if (isFull && lacksAllReplicas(session)) {
     // A host that finishes booting ends only the nominations of queued kernels. This kernel is not
     // queued, so its nomination would never end.
     endNomination(state, session);
@@ -92,8 +91,8 @@ function giveUp(state: State, session: Session, reason: Reason): void {
  * smaller resource needs found no host in this pass.
  */
 function placeWaiting(state: State): void {
-  const { placementQueue, placementNeeds } = state;
-  if (placementQueue.length === 0) return;
+  const { placementQueue } = state;
+  if (placementQueue.size === 0) return;
   reserveForOldest(state);
   // After the set of hosts has changed, a session that reserves GPUs must be assigned a starting
   // host again, even if the loop below skips its placement.
@@ -102,37 +101,43 @@ function placeWaiting(state: State): void {
   // Resource needs (`waitingAs` keys) for which no starting host has room. Cleared when a kernel is
   // placed, because that may free room on a starting host.
   const unmatched = new Set<string>();
+  // The same for kernels that may exceed the subscription limit. Placing a kernel ends its
+  // reservations, and so clears this set too.
+  const refusedOverLimit = new Set<string>();
   const smallest: Session[] = [];
-  for (let at = 0; at < placementQueue.length; ) {
-    const isAllRefused = refused.size === placementNeeds.size;
-    if (isAllRefused && !renews && !state.marks.round) return;
-    const session = state.sessions[placementQueue[at]!]!;
+  placementQueue.pass((session) => {
+    if (refused.size === placementQueue.groupCount && !renews && !state.marks.round) return 'stop';
+    const { waitingAs } = session;
     // Other kernels' failures say nothing about a kernel that has reserved hosts, avoids hosts or
-    // may exceed the subscription limit, so always try such a kernel.
-    const isAlone =
-      session.reserved.length > 0 ||
-      avoidsHosts(session) ||
-      isApart(state, session) ||
-      isOverLimit(state, session);
-    const isRefused = isAllRefused || refused.has(session.waitingAs);
-    if (!isAlone && (isRefused || smallest.some(isWithin(session)))) {
-      if (!isRefused) refused.add(session.waitingAs);
-      if (renews && session.nominated === -1 && !unmatched.has(session.waitingAs)) {
+    // may exceed the subscription limit.
+    const hasOwnHosts =
+      session.reserved.length > 0 || avoidsHosts(session) || isApart(state, session);
+    const isAlone = hasOwnHosts || isOverLimit(state, session);
+    const isNewOverLimit = isAlone && !hasOwnHosts && lacksAllReplicas(session);
+    if (isNewOverLimit && refusedOverLimit.has(waitingAs)) return 'next';
+    if (!isAlone && (refused.has(waitingAs) || smallest.some(isWithin(session)))) {
+      refused.add(waitingAs);
+      if (renews && session.nominated === -1 && !unmatched.has(waitingAs)) {
         nominate(state, session);
-        if (session.nominated === -1) unmatched.add(session.waitingAs);
+        if (session.nominated === -1) unmatched.add(waitingAs);
       }
-      at++;
     } else if (tryPlace(state, session)) {
       unmatched.clear();
+      refusedOverLimit.clear();
       stopAwaitingHosts(state, session);
       markActive(state, session);
     } else {
-      if (!isAlone || placementNeeds.get(session.waitingAs) === 1) refused.add(session.waitingAs);
+      if (!isAlone || placementQueue.sizeOfGroup(session) === 1) refused.add(waitingAs);
+      if (isNewOverLimit) refusedOverLimit.add(waitingAs);
       if (!isAlone && state.site === undefined && votingReplicas(session) === 0)
         smallest.push(session);
-      at++;
     }
-  }
+    return refused.has(waitingAs) && !renews ? 'skip-group' : 'next';
+  });
+}
+
+function lacksAllReplicas({ replicas, migrations }: Session): boolean {
+  return migrations.length === 0 && replicas.every(({ state }) => state === 'missing');
 }
 
 /**
@@ -149,7 +154,7 @@ function isWithin(session: Session): (other: Session) => boolean {
 
 /** Prevents starvation: after a long wait, reserves hosts with freed room for the oldest kernel. */
 function reserveForOldest(state: State): void {
-  const session = state.sessions[state.placementQueue[0]!]!;
+  const session = state.placementQueue.oldest()!;
   let lacking = 0;
   for (const replica of session.replicas) if (replica.state === 'missing') lacking++;
   const max = lacking * maxReserved(state, session);
@@ -157,7 +162,7 @@ function reserveForOldest(state: State): void {
     const host = state.hosts[id]!;
     if (session.reserved.length >= max) return;
     if (host.reservedForSession === -1 && couldHold(state, host, session))
-      reserveForSession(host, session);
+      reserveForSession(state, host, session);
   }
 }
 

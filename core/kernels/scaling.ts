@@ -49,7 +49,7 @@ function hostsInUse({ up, hosts }: State): number {
 
 /** Whether a replicated kernel waits for hosts. A host released now would be requested again. */
 function awaitsSeveralHosts(state: State): boolean {
-  return state.config.replicas > 1 && state.placementQueue.length > 0 && rentsForStandbys(state);
+  return state.config.replicas > 1 && state.placementQueue.size > 0 && rentsForStandbys(state);
 }
 
 /**

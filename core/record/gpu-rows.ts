@@ -1,5 +1,5 @@
 import type { Effect } from '../effects.ts';
-import { clusterUsage, type Holder, memoryByState, sumMb } from '../gpus/usage.ts';
+import { type Holder, hostUsage, memoryByState, sumMb, waitingTotals } from '../gpus/usage.ts';
 import { devicesIn } from '../state/gpu.ts';
 import { devicesOf } from '../state/host.ts';
 import type { State } from '../state/state.ts';
@@ -37,7 +37,7 @@ export class GpuSamples {
 
   /** Takes one sample, and returns the number of its rows. */
   take(at: number, state: State): number {
-    const { gpus, parked, waiting } = clusterUsage(state, at);
+    const { gpus, parked } = hostUsage(state, at);
     for (const usage of gpus) {
       const { host, gpu, totalMb, holders } = usage;
       const mb = memoryByState(usage);
@@ -49,7 +49,8 @@ export class GpuSamples {
     }
     const errors = state.totals.oomErrors - this.#errors;
     this.#errors += errors;
-    this.#write([at, -1, -1, 0, 0, 0, 0, 0, 0, 0, 0, sumMb(waiting), 0, 0, waiting.length, errors]);
+    const { cells, memoryMb } = waitingTotals(state);
+    this.#write([at, -1, -1, 0, 0, 0, 0, 0, 0, 0, 0, memoryMb, 0, 0, cells, errors]);
     return gpus.length + 1;
   }
 }

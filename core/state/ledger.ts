@@ -62,6 +62,11 @@ export function isReservedAgainst(
   return rivalsOn(state, host, cell).some((rival) => takesFrom(state, host, need, rival));
 }
 
+/** The waiting execution for which the host is reserved. */
+export function reserverOf({ reservers }: State, { reservedFor }: Host): Execution {
+  return [...reservers].find(({ id }) => id === reservedFor)!;
+}
+
 /** Whether an allocation could take GPUs, cores or memory that the rival's nomination needs. */
 function takesFrom(
   state: State,
@@ -87,7 +92,7 @@ function takesFrom(
  */
 function passesReservation(state: State, host: Host, need: Readonly<ResourceVector>) {
   if (need.gpuMillis > 0 || !state.keepsKernels) return false;
-  const awaited = state.executions.slots.find(({ id }) => id === host.reservedFor)!.need;
+  const awaited = reserverOf(state, host).need;
   const { gpuMillis, cpuMillis, memoryMb } = host.idle;
   if (awaited.gpuMillis > gpuMillis) return true;
   return (

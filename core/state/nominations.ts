@@ -12,7 +12,8 @@ export function setNomination(state: State, cell: Execution, next: Nomination | 
   const previous = cell.nomination;
   cell.nomination = next;
   if (previous === undefined) {
-    if (next !== undefined) nominees.push(cell);
+    if (next === undefined) return;
+    nominees.push(cell);
     nominees.sort((a, b) => a.id - b.id);
     return;
   }

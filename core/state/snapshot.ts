@@ -68,7 +68,7 @@ export function takeSnapshot(state: State): Snapshot {
     totals: state.totals,
     scaling: state.scaling,
     pool: state.pool,
-    placementQueue: state.placementQueue,
+    placementQueue: Array.from(state.placementQueue, ({ id }) => id),
     policyTimerArmed: state.policyTimerArmed,
     marks: state.marks,
     inBatch: state.inBatch,
@@ -127,10 +127,12 @@ export function restoreState(state: State, source: Snapshot): void {
   Object.assign(state.totals, copy.totals);
   Object.assign(state.scaling, copy.scaling);
   Object.assign(state.pool, copy.pool);
-  state.placementQueue.push(...copy.placementQueue);
-  for (const id of state.placementQueue) {
-    const { waitingAs } = state.sessions[id]!;
-    state.placementNeeds.set(waitingAs, (state.placementNeeds.get(waitingAs) ?? 0) + 1);
+  for (const id of copy.placementQueue) {
+    const session = state.sessions[id]!;
+    state.placementQueue.add(session);
+    state.placementQueue.hasSmallCells = true;
+    if (session.reserved.length > 0 || state.executions.slots[session.active]?.isOverLimit)
+      state.placementQueue.markException(session);
   }
   state.policyTimerArmed = copy.policyTimerArmed;
   Object.assign(state.marks, copy.marks);
@@ -150,6 +152,7 @@ export function restoreState(state: State, source: Snapshot): void {
     if (isUnderWay(execution)) state.runs?.add(execution);
     const session = state.sessions[execution.session];
     if (session?.active === execution.slot) state.contenders?.add(session, execution);
+    if (execution.reserved.length > 0) state.reservers.add(execution);
     if (execution.nomination !== undefined) state.nominees.push(execution);
   }
   state.nominees.sort((a, b) => a.id - b.id);

@@ -13,6 +13,7 @@ import { HostIndex } from './host-index.ts';
 import { HOST_ORDERS, type HostOrder } from './host-orders.ts';
 import { type Marks, newMarks } from './marks.ts';
 import type { Placement } from './placement.ts';
+import { PlacementQueue } from './placement-queue.ts';
 import type { MemoryRules } from './rules.ts';
 import { RunIndex } from './run-index.ts';
 import type { Session } from './session.ts';
@@ -124,13 +125,7 @@ export interface State {
   readonly totals: Totals;
   readonly scaling: Scaling;
   readonly pool: PoolEstimate;
-  /** ids of sessions whose replicas wait for hosts, oldest first */
-  readonly placementQueue: number[];
-  /**
-   * number of kernels that wait for hosts, grouped by resource request (the key
-   * `Session.waitingAs`)
-   */
-  readonly placementNeeds: Map<string, number>;
+  readonly placementQueue: PlacementQueue;
   policyTimerArmed: boolean;
   /** each user's fair-share weight and GPU usage, by user id; only while users take turns */
   readonly shares: Map<number, Share>;
@@ -157,6 +152,8 @@ export interface State {
   readonly crowds: Map<Host, Crowd | undefined>;
   /** number of hosts that are reserved for waiting executions */
   reservations: number;
+  /** the waiting executions for which those hosts are reserved */
+  readonly reservers: Set<Execution>;
   /** the waiting cells that have reserved GPUs (`Execution.nomination`), sorted by id */
   readonly nominees: Execution[];
 }
@@ -241,8 +238,7 @@ export function newState(
       previousHeldMs: 0,
       previousCompleted: 0,
     },
-    placementQueue: [],
-    placementNeeds: new Map(),
+    placementQueue: new PlacementQueue(),
     policyTimerArmed: false,
     shares,
     turnTimerArmed: false,
@@ -256,6 +252,7 @@ export function newState(
     contenders: takesTurns ? new Contenders(shares) : undefined,
     crowds: new Map(),
     reservations: 0,
+    reservers: new Set(),
     nominees: [],
   };
 }

@@ -22,6 +22,8 @@ export interface WaitClass {
    * target, so that sessions at least as large can skip the search. Null if no search has failed.
    */
   unmovable: Readonly<ResourceVector> | null;
+  /** the answer of `isClosed` since the current pass last served an execution, if it was asked */
+  isClosed: boolean | undefined;
 }
 
 /** The result of one attempt to give an execution its GPUs. */
@@ -55,7 +57,16 @@ export class WaitQueue {
     if (group === undefined) {
       const { need, gpuType } = execution;
       const isGang = execution.parts !== undefined;
-      group = { need, gpuType, isGang, entries: [], head: 0, cursor: -1, unmovable: null };
+      group = {
+        need,
+        gpuType,
+        isGang,
+        entries: [],
+        head: 0,
+        cursor: -1,
+        unmovable: null,
+        isClosed: undefined,
+      };
       this.classes.set(key, group);
     }
     const at = position(group, execution, this.compare);
@@ -118,18 +129,31 @@ export class WaitQueue {
   /** All waiting executions, in queue order. */
   inOrder(): Execution[] {
     const all: Execution[] = [];
-    for (const group of this.classes.values()) {
-      for (let at = group.head; at < group.entries.length; at++) all.push(group.entries[at]!);
-    }
+    this.forEach((execution) => all.push(execution));
     return this.classes.size > 1 ? all.sort(this.compare) : all;
+  }
+
+  /** The first `max` waiting executions, in queue order. */
+  front(max: number): Execution[] {
+    let front: Execution[] = [];
+    for (const { entries, head } of this.classes.values())
+      if (front.length < max || this.compare(entries[head]!, front.at(-1)!) < 0)
+        front = merged(front, entries, head, max, this.compare);
+    return front;
+  }
+
+  /** Calls `visit` for each waiting execution, in no particular order. */
+  forEach(visit: (execution: Execution) => void): void {
+    for (const { entries, head } of this.classes.values())
+      for (let at = head; at < entries.length; at++) visit(entries[at]!);
   }
 
   /** The waiting executions that pass `test`, sorted by their index in the execution table. */
   select(test: (execution: Execution) => boolean): Execution[] {
     const found: Execution[] = [];
-    for (const { entries, head } of this.classes.values())
-      for (let at = head; at < entries.length; at++)
-        if (test(entries[at]!)) found.push(entries[at]!);
+    this.forEach((execution) => {
+      if (test(execution)) found.push(execution);
+    });
     return found.length < 2 ? found : found.sort((a, b) => a.slot - b.slot);
   }
 
@@ -150,23 +174,26 @@ export class WaitQueue {
    * Tries candidates in queue order until each class is blocked or exhausted. `mayServe` skips
    * whole classes. `serve` must remove the execution from the queue when it succeeds. With
    * `strict`, the pass stops at the first blocked execution. With `before`, only executions ahead
-   * of that one are tried.
+   * of that one are tried. Once an execution is blocked, `isClosed` may say that the rest of its
+   * class would be too. The class is then skipped until another execution has been served.
    */
   pass(
     mayServe: (group: WaitClass) => boolean,
     serve: (execution: Execution, group: WaitClass) => Served,
     strict: boolean,
     before: Execution | null = null,
+    isClosed: (group: WaitClass) => boolean = () => false,
   ): void {
     for (const group of this.classes.values()) {
       group.cursor = group.head;
       group.unmovable = null;
+      group.isClosed = undefined;
     }
     for (;;) {
       let best: WaitClass | undefined;
       let candidate: Execution | undefined;
       for (const group of this.classes.values()) {
-        if (group.cursor === -1 || group.cursor >= group.entries.length) continue;
+        if (group.cursor === -1 || group.isClosed || group.cursor >= group.entries.length) continue;
         const entry = group.entries[group.cursor]!;
         if (candidate !== undefined && this.compare(entry, candidate) >= 0) continue;
         if (!strict && !mayServe(group)) {
@@ -181,11 +208,44 @@ export class WaitQueue {
       const outcome = serve(candidate, best);
       if (outcome !== 'served' && strict) return;
       if (outcome === 'blocked-class') best.cursor = -1;
-      else if (outcome === 'blocked-self') best.cursor++;
-      else if (best.cursor < best.head) best.cursor = best.head;
-      if (outcome === 'served') for (const group of this.classes.values()) group.unmovable = null;
+      else if (outcome === 'blocked-self') {
+        best.cursor++;
+        if (best.cursor < best.entries.length) best.isClosed ??= isClosed(best);
+      } else {
+        best.cursor = Math.max(best.cursor, best.head);
+        this.reopenAfter(candidate);
+      }
     }
   }
+
+  /** Forgets what the pass has learnt, because serving an execution may end its reservations. */
+  private reopenAfter(served: Execution): void {
+    for (const group of this.classes.values()) {
+      if (group.isClosed) group.cursor = position(group, served, this.compare);
+      group.isClosed = undefined;
+      group.unmovable = null;
+    }
+  }
+}
+
+/** The first `max` executions of two sorted lists, of which the second begins at `from`. */
+function merged(
+  left: readonly Execution[],
+  right: readonly Execution[],
+  from: number,
+  max: number,
+  compare: ExecutionComparator,
+): Execution[] {
+  const all: Execution[] = [];
+  let inLeft = 0;
+  let inRight = from;
+  while (all.length < max && (inLeft < left.length || inRight < right.length)) {
+    const takesLeft =
+      inRight === right.length ||
+      (inLeft < left.length && compare(left[inLeft]!, right[inRight]!) <= 0);
+    all.push(takesLeft ? left[inLeft++]! : right[inRight++]!);
+  }
+  return all;
 }
 
 function classKey(execution: Execution): string {

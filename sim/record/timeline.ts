@@ -86,7 +86,7 @@ export class Timeline {
       totals.sessionsOpen,
       totals.running,
       state.queue.size,
-      state.placementQueue.length,
+      state.placementQueue.size,
       totals.poolContainers,
       oracle / 1000,
       wholeHostGpus(oracle, gpus) / gpus,

@@ -1,0 +1,72 @@
+import { priorityOf, standingOf } from '../fair-share/ranks.ts';
+import { givesWayAtOnce, standingAfterTurn } from '../fair-share/time-slices.ts';
+import { type Execution, holdsGpus } from '../state/execution.ts';
+import { devicesOf, type Host } from '../state/host.ts';
+import { URGENCY } from '../state/share.ts';
+import type { State } from '../state/state.ts';
+import { freedGpuMillis, lackingGpuMillis, takenFrom } from './preempt.ts';
+
+interface Holder {
+  readonly devices: number;
+  readonly gpuMillis: number;
+  readonly priority: number;
+  /** Infinity for a cell that may give way whatever its user's standing is */
+  readonly standing: number;
+}
+
+/**
+ * Rules out the hosts on which a waiting cell does not outrank enough running cells. On a crowded
+ * cluster that is nearly every host, and `verdictFor` would take most of the time to say so.
+ * An instance is valid until the state changes, apart from the hosts that it is told to `forget`.
+ */
+export class VictimFilter {
+  readonly #state: State;
+  readonly #holders: (readonly Holder[] | undefined)[] = [];
+
+  constructor(state: State) {
+    this.#state = state;
+  }
+
+  /** False only if `findPreemption` finds no whole GPUs for the cell on any host. */
+  mayPreempt(cell: Execution): boolean {
+    if (cell.turn!.urgency <= URGENCY.fresh) return true;
+    const { hosts, up } = this.#state;
+    const standing = standingAfterTurn(this.#state, cell);
+    if (cell.state === 'suspended') return this.#suffices(cell, standing, hosts[cell.ranOn]!);
+    for (const id of up) if (this.#suffices(cell, standing, hosts[id]!)) return true;
+    return false;
+  }
+
+  forget(host: number): void {
+    this.#holders[host] = undefined;
+  }
+
+  #suffices(cell: Execution, standing: number, host: Host): boolean {
+    const { priority } = cell.turn!;
+    let devices = 0;
+    let gpuMillis = 0;
+    for (const holder of (this.#holders[host.id] ??= this.#holdersOn(host))) {
+      if (holder.standing <= standing && holder.priority >= priority) continue;
+      devices |= holder.devices;
+      gpuMillis += holder.gpuMillis;
+    }
+    if (gpuMillis === 0 || gpuMillis < lackingGpuMillis(cell, host)) return false;
+    return (takenFrom(cell, host) & ~devices) === 0;
+  }
+
+  #holdersOn(host: Host): Holder[] {
+    const state = this.#state;
+    const holders: Holder[] = [];
+    for (const each of state.runs!.on(host.id)) {
+      if (!holdsGpus(each)) continue;
+      const isUnranked = each.state === 'suspending' || givesWayAtOnce(each) || each.turn!.isJob;
+      holders.push({
+        devices: devicesOf(each),
+        gpuMillis: freedGpuMillis(each),
+        priority: priorityOf(state, each),
+        standing: isUnranked ? Number.POSITIVE_INFINITY : standingOf(state, each),
+      });
+    }
+    return holders;
+  }
+}
