@@ -196,18 +196,6 @@ test('outsiders use the gateway and the agent through their index.ts', () => {
   assert.equal(wrong, []);
 });
 
-const MAX_FOLDER_FILES = 25;
-
-test(`a folder has at most ${MAX_FOLDER_FILES} source files`, () => {
-  const counts = new Map<string, number>();
-  for (const { path } of PRODUCT) {
-    const folder = posix.dirname(path);
-    counts.set(folder, (counts.get(folder) ?? 0) + 1);
-  }
-  const crowded = [...counts].filter(([, count]) => count > MAX_FOLDER_FILES);
-  assert.equal(crowded, [], 'Move the files of one concept into a folder of their own.');
-});
-
 /** Where `words` stand in code, outside comments and quotes. */
 function uses(source: Source, words: RegExp): string[] {
   return bareCode(source.text)

@@ -129,7 +129,9 @@ export class WaitQueue {
   /** All waiting executions, in queue order. */
   inOrder(): Execution[] {
     const all: Execution[] = [];
-    this.forEach((execution) => all.push(execution));
+    this.forEach((execution) => {
+      all.push(execution);
+    });
     return this.classes.size > 1 ? all.sort(this.compare) : all;
   }
 
