@@ -44,7 +44,8 @@ test('the figure and savings are those of the demo; `npm run figure` writes the 
     assert.match(PAGES.get('docs/performance.md')!, `| \`notebookos\` | ${paid} | | ${p99} |`);
     const report = readFileSync(join(dir, 'demo/report.html'), 'utf8');
     const unfolded = report.replaceAll(/<details>.*?<\/details>/gs, '');
-    assert.not.match(/class="result">(.*?)</.exec(unfolded)![1]!, /\. /, 'one sentence');
+    const sentences = /class="result">(.*?)</.exec(unfolded)![1]!.split('. ');
+    assert.equal([sentences.length, /^lcp did best/.test(sentences[1]!)], [2, true]);
     for (const text of [printed, unfolded]) assert.match(text, 'This is one synthetic day');
     assert.match(unfolded, '>hours waited in all</th>');
     assert.equal(

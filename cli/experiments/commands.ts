@@ -116,7 +116,7 @@ export function addExperimentCommands(program: Program): void {
     {
       pdf: flag('write each figure as PDF too'),
       width: word('width of the PDF figures, in pt, in, cm or mm', { default: '3.33in' }),
-      font: word('TrueType or OpenType file to embed in the PDF figures (default: Helvetica)'),
+      font: word('TrueType or OpenType file to embed in the PDF figures (default: Arimo)'),
     },
     run('reportOn'),
     { folder: { type: 'string', describe: 'folder of results', demandOption: true } },

@@ -96,7 +96,7 @@ export async function simulateOne(given: Arguments): Promise<void> {
     const rate = trace.cells.count / Math.max(1e-9, result.timings.engineMs / 1000);
     const where = out === undefined ? 'no --out: nothing was written' : `reports in ${out}`;
     const took = `${seconds.toFixed(2)} s, engine ${shortNumber(Math.round(rate))} cells/s`;
-    printResult(given, `${first}${summaryText(result.summary, config.fixed)}${where} (${took})`, {
+    printResult(given, `${first}${summaryText(result.summary, config)}${where} (${took})`, {
       out: out === undefined ? null : resolve(out),
       summary: result.summary,
       warnings: result.warnings,

@@ -54,13 +54,13 @@ export function briefText(comparison: Comparison): string {
 }
 
 export const DEMO_CAVEAT =
-  'This is one synthetic day. Over ten others, the two tie in GPU-hours: see docs/performance.md.';
+  'This is one synthetic day. Over ten others, notebookos and culling-saved tie in GPU-hours: see docs/performance.md.';
 
 /** The finding that opens the demo's report, the main measures, and a key to the policies. */
 export function demoText(comparison: Comparison): string {
   const policies = mainMeasures(comparison);
   return (
-    `${inWords(verdictsOf([comparison])).findings[0]!.replace('; ', ';\n')}\n` +
+    `${inWords(verdictsOf([comparison])).findings[0]!.replace(/([;.]) /g, '$1\n')}\n` +
     `${DEMO_CAVEAT}\n\n` +
     `${tableText(overviewOf({ ...comparison, policies }).values)}\n` +
     'The table shows savings against reservation, which holds GPUs for whole sessions.\n' +

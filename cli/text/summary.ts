@@ -1,4 +1,11 @@
-import { isAboutSales, MEASURES, shownValue } from '../../sim/record/measures.ts';
+import type { Config } from '../../core/config/options.ts';
+import {
+  hasLowerBound,
+  isAboutBound,
+  isAboutSales,
+  MEASURES,
+  shownValue,
+} from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { workRemarks } from '../../sim/record/work.ts';
 import { textTable } from '../../traces/files/text-table.ts';
@@ -6,14 +13,15 @@ import { textTable } from '../../traces/files/text-table.ts';
 const COUNTS = ['sessions', 'cells', 'completed', 'aborted', 'rejected', 'unfinished'] as const;
 
 /** A run's summary as a two-column table, followed by remarks on late or unfinished work. */
-export function summaryText(summary: Summary, isFixed: boolean): string {
+export function summaryText(summary: Summary, config: Config): string {
   const counts = COUNTS.filter((name) => name === 'cells' || summary[name] !== 0);
   const rows = [
     ...['trace', 'policy', ...counts].map((name) => [name, shownValue(summary[name], name)]),
     ...MEASURES.filter(
       ({ needsSameWork, isRare, of }) => !needsSameWork && (!isRare || of(summary) > 0),
     )
-      .filter(({ name }) => !(isFixed && isAboutSales(name)))
+      .filter(({ name }) => !(config.fixed && isAboutSales(name)))
+      .filter(({ name }) => !isAboutBound(name) || hasLowerBound(summary, config))
       .map(({ name, label, of }) => [label, shownValue(of(summary), name)]),
   ];
   const remarks = workRemarks(summary).map(({ text }) => `${summary['policy']} ${text}.\n`);

@@ -7,6 +7,7 @@ import { comparisonsOf, type Group, groupsOf } from '../report/comparison.ts';
 import type { Findings, Table } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
+import { tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import { delaysAfterWarmup, sumAfterWarmup, WARMUP, WARMUP_MS, withWarmup } from './warm-up.ts';
 import { CLUSTER, commandOf, excerpt, type StudyOptions, seedsUpTo } from './workloads.ts';
@@ -80,6 +81,12 @@ async function measure({ rows }: Group, warmups: Group) {
       (sum, row, seed) => sum + sumAfterWarmup(row, warmups.rows[seed]!, column) / rows.length,
       0,
     );
+  // Workloads differ in size, so the spread is that around the mean multiple of each one's bound.
+  const multiple = after('paid_gpu_hours') / after('oracle_host_gpu_hours');
+  const excess = rows.map((row, seed) => {
+    const sum = (column: string): number => sumAfterWarmup(row, warmups.rows[seed]!, column);
+    return sum('paid_gpu_hours') - multiple * sum('oracle_host_gpu_hours');
+  });
   const all: number[] = [];
   for (const row of rows) for (const ms of await delaysAfterWarmup(row)) all.push(ms);
   const delays = Float64Array.from(all).sort();
@@ -90,6 +97,7 @@ async function measure({ rows }: Group, warmups: Group) {
     options,
     isDefault: options === '',
     gpuHours: after('paid_gpu_hours'),
+    marginHours: tInterval(excess).high,
     boundHours: after('oracle_host_gpu_hours'),
     stateLosses: after('state_losses'),
     cells: delays.length,

@@ -17,6 +17,7 @@ import {
   meanOver,
   OURS,
   PLAIN,
+  tieText,
 } from './one-server.ts';
 
 /** The names of the study's matrices. */
@@ -66,8 +67,7 @@ function pointsOf(results: readonly Result[], part: string): Point[] {
 
 /**
  * Whether `column` is more than LOSS times the rival's value, judged by the 95 % confidence
- * interval of the differences between days with the same seed. Student's interval is used because a
- * bootstrap interval from few days is far too narrow.
+ * interval of the differences between days with the same seed.
  */
 function exceeds(own: Result, rival: Result, column: string): boolean {
   const excess = own.rows.map(({ seed, summary }) => {
@@ -91,7 +91,7 @@ export function concludeMap(rows: readonly ResultRow[], about: string): Findings
   const fixedLosses = losses.filter((each) => each.ours.rows[0]!.config.fixed).length;
   const unfinished = rows.filter(({ summary }) => summary['completed'] !== summary['cells']).length;
   return {
-    finding: `In a ${ours.trace} on ${ours.cluster}, a user loses ${minutesText(ours.lost.mean)} minutes a day under ${OURS}, against ${minutesText(base.lost.mean)} under ${base.policy}. The intervals show ${OURS} to be worse than the better rival at ${losses.length} of the map's ${map.length} points.`,
+    finding: `In a ${ours.trace} on ${ours.cluster}, a user loses ${minutesText(ours.lost.mean)} minutes a day under ${OURS}, against ${minutesText(base.lost.mean)} under ${base.policy}${tieText(ours.rows, base.rows, LOST)}. The intervals show ${OURS} to be worse than the better rival at ${losses.length} of the map's ${map.length} points.`,
     tables: [...tables, exactTable(results)],
     figures: [
       mapFigure(
@@ -113,7 +113,7 @@ export function concludeMap(rows: readonly ResultRow[], about: string): Findings
     remarks: [
       ...(unfinished > 0 ? [`Warning: ${unfinished} runs did not complete all their cells.`] : []),
       fewestServers(pointsOf(results, PART.servers)),
-      `Means over ${counted(ours.rows.length, 'generated day')}, with 95 % bootstrap intervals. ${OURS} ${AUTO.summary}.`,
+      `Means over ${counted(ours.rows.length, 'generated day')}, with 95 % intervals. ${OURS} ${AUTO.summary}.`,
       ASSUMPTIONS,
     ],
   };

@@ -98,7 +98,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
       .trimEnd()
       .split('\n'),
     remarks: [
-      'Means over the workloads, with 95 % bootstrap intervals. Percentiles are averaged, not pooled.',
+      'Means over the workloads, with 95 % intervals. Percentiles are averaged, not pooled.',
       'The times to park, restore and restart a process are guesses; nbos doctor --gpu measures those of a host. Under culling, users lose their variables, and the time to make them again is not counted.',
       ...workRemarksOf(comparisonsOf(rows, [])),
     ],

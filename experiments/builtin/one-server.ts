@@ -6,7 +6,7 @@ import type { Summary } from '../../sim/record/summary.ts';
 import { assumedModelsOf } from '../../sim/scenarios.ts';
 import type { PeopleName } from '../../traces/synthesize/people.ts';
 import type { TraceEntry } from '../matrix/matrix.ts';
-import { bootstrapInterval, type Interval } from '../statistics.ts';
+import { type Interval, isTie, pairedInterval, rangeOf, tInterval } from '../statistics.ts';
 import { seedsUpTo } from './workloads.ts';
 
 /** What the studies of people on one server have in common: the site, the rivals and the days. */
@@ -64,9 +64,21 @@ export function day(label: string, profile: PeopleName, users: number, runFactor
   return { label, spec: { synthesize: { profile, sessions: users, hours: 24, runFactor } } };
 }
 
-/** The mean of a column of summary.csv over days, with its 95 % bootstrap interval. */
-export function meanOver(days: readonly { readonly summary: Summary }[], column: string): Interval {
-  return bootstrapInterval(days.map(({ summary }) => summaryValue(summary, column)));
+/** The runs of one policy, in the order of their seeds. */
+type Days = readonly { readonly summary: Summary }[];
+
+/** The mean of a column of summary.csv over days, with its 95 % interval. */
+export function meanOver(days: Days, column: string): Interval {
+  return tInterval(valuesOf(days, column), rangeOf(column));
+}
+
+/** ' (a tie)' if two policies' days cannot be told apart in a column; else ''. */
+export function tieText(own: Days, other: Days, column: string): string {
+  return isTie(pairedInterval(valuesOf(own, column), valuesOf(other, column))) ? ' (a tie)' : '';
+}
+
+function valuesOf(days: Days, column: string): number[] {
+  return days.map(({ summary }) => summaryValue(summary, column));
 }
 
 export function intervalText({ mean, low, high, count }: Interval): string {

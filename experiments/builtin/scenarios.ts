@@ -8,7 +8,7 @@ import { comparisonsOf } from '../report/comparison.ts';
 import type { Findings } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
-import { bootstrapInterval, type Interval } from '../statistics.ts';
+import { type Interval, isTie, pairedInterval, rangeOf, tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import {
   delaysAfterWarmup,
@@ -126,6 +126,7 @@ interface Result {
   readonly policy: string;
   readonly days: number;
   readonly meanOf: (name: Name) => Interval;
+  readonly dailyWaitMinutes: readonly number[];
   readonly pooledP99Ms: number;
 }
 
@@ -136,7 +137,13 @@ async function resultsOf(rows: readonly ResultRow[]): Promise<Result[]> {
     for (const policy of new Set(own.map((row) => row.policy.label))) {
       const days = await measure(own, policy);
       const means = new Map(
-        NAMES.map((name) => [name, bootstrapInterval(days.map((day) => day[name]))]),
+        NAMES.map((name) => [
+          name,
+          tInterval(
+            days.map((day) => day[name]),
+            rangeOf(name),
+          ),
+        ]),
       );
       const pooled = Float64Array.from(days.flatMap(({ delays }) => [...delays])).sort();
       const pooledP99Ms = quantileSorted(pooled, 0.99);
@@ -145,6 +152,7 @@ async function resultsOf(rows: readonly ResultRow[]): Promise<Result[]> {
         policy,
         days: days.length,
         meanOf: (name) => means.get(name)!,
+        dailyWaitMinutes: days.map((day) => day.daily_wait_minutes),
         pooledP99Ms,
       });
     }
@@ -158,10 +166,16 @@ function findingOf(results: readonly Result[]): string {
   if (ours.length === 0) return 'No cell runs after the first 3 hours.';
   const waits = ours.map((own) => {
     const base = results.find((each) => each.scenario === own.scenario && each.policy === BASELINE);
-    return `${wait(own)} against ${wait(base!)} (${own.scenario})`;
+    const tie = isTie(pairedInterval(own.dailyWaitMinutes, base!.dailyWaitMinutes))
+      ? '; a tie'
+      : '';
+    return `${wait(own)} against ${wait(base!)} (${own.scenario}${tie})`;
   });
-  const costs = ours.map(({ meanOf }) => meanOf('gpu_hours_multiple').mean);
-  return `notebookos takes ${Math.min(...costs).toFixed(2)} to ${Math.max(...costs).toFixed(2)} times the GPU-hours of ${BASELINE}. The minutes waited per user and day are ${waits.join(', ')}.`;
+  const costs = ours.map(({ meanOf, scenario }) => {
+    const { mean, low, high } = meanOf('gpu_hours_multiple');
+    return `${low <= 1 && high >= 1 ? 'a tie' : `${mean.toFixed(2)} times`} (${scenario})`;
+  });
+  return `Against ${BASELINE}, the GPU-hours of notebookos are ${costs.join(', ')}. The minutes waited per user and day are ${waits.join(', ')}.`;
 }
 
 function figureOf(results: readonly Result[]): Figure {
@@ -220,7 +234,7 @@ async function conclude(rows: readonly ResultRow[]): Promise<Findings> {
     figures: [figureOf(results)],
     lines: textTable(heads, shown).trimEnd().split('\n'),
     remarks: [
-      'Means over the workloads, each without its first 3 hours, with 95 % bootstrap intervals. Waiting includes suspension. The pooled p99 is that of the cells of all days together.',
+      'Means over the workloads, each without its first 3 hours, with 95 % intervals. Waiting includes suspension. The pooled p99 is that of the cells of all days together.',
       ...workRemarksOf(
         comparisonsOf(
           rows.filter(({ matrix }) => matrix !== WARMUP),

@@ -8,7 +8,7 @@ import { drawnMeasure } from '../report/conclude.ts';
 import type { Findings, Table } from '../report/findings.ts';
 import { workRemarksOf } from '../report/overview.ts';
 import type { Study } from '../report/study.ts';
-import { bootstrapInterval, type Interval } from '../statistics.ts';
+import { type Interval, tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
 import { cutMatrix, savingsFigure, savingsTable } from './savings.ts';
 import { SWEEPS, sweepFigures, sweepMatrices, sweepTable } from './sweeps.ts';
@@ -107,7 +107,7 @@ function measureEffects(rows: readonly ResultRow[]): MeasuredEffect[] {
         })
         .filter(Number.isFinite);
       const mean = measureGroup(base, measure, partner).value.mean;
-      return { variation, measure, base: mean, change: bootstrapInterval(changes) };
+      return { variation, measure, base: mean, change: tInterval(changes) };
     });
   });
 }
@@ -158,6 +158,8 @@ function effectTable(effects: readonly MeasuredEffect[]): Table {
 function tornado(measure: Measure, effects: readonly MeasuredEffect[]): Figure {
   const { unit, scale } = drawnMeasure(measure);
   const options = [...new Set(effects.map(({ variation }) => variation.option))];
+  const margin = (effect: MeasuredEffect | undefined): number =>
+    effect ? scale(effect.change).high - scale(effect.change).mean : Number.NaN;
   const bars = options.map((option): Effect => {
     const side = (which: 'low' | 'high') =>
       effects.find(
@@ -171,6 +173,7 @@ function tornado(measure: Measure, effects: readonly MeasuredEffect[]): Figure {
       highSetting: high?.variation.setting ?? '',
       low: low === undefined ? Number.NaN : scale(low.change).mean,
       high: high === undefined ? Number.NaN : scale(high.change).mean,
+      margins: [margin(low), margin(high)],
     };
   });
   return tornadoFigure(

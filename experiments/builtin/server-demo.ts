@@ -28,6 +28,7 @@ import {
   PLAIN,
   type Server,
   serverConfig,
+  tieText,
 } from './one-server.ts';
 import { DEMO_POLICIES, type DemoServer, type Outcome, type Variant } from './server-variants.ts';
 
@@ -145,7 +146,9 @@ function resultOf([ours, plain]: readonly Outcome[], bound: Outcome): string {
   const mean = ({ days }: Outcome, column: string) => minutesText(meanOver(days, column).mean);
   const remaining =
     meanOver(ours!.days, ERRORS).mean > 0 ? ` (${mean(ours!, ERRORS)} with NotebookOS)` : '';
-  return `Each person loses ${mean(ours!, LOST)} minutes a day with NotebookOS, and would lose ${mean(bound, LOST)} if GPU memory were unlimited. With plain sharing, each loses ${mean(plain!, LOST)} minutes, and neighbours cause ${mean(plain!, ERRORS)} out-of-memory errors a day${remaining}.`;
+  const errorsTie =
+    meanOver(plain!.days, ERRORS).mean > 0 ? tieText(ours!.days, plain!.days, ERRORS) : '';
+  return `Each person loses ${mean(ours!, LOST)} minutes a day with NotebookOS, and would lose ${mean(bound, LOST)} if GPU memory were unlimited${tieText(ours!.days, bound.days, LOST)}. With plain sharing, each loses ${mean(plain!, LOST)} minutes${tieText(ours!.days, plain!.days, LOST)}, and neighbours cause ${mean(plain!, ERRORS)} out-of-memory errors a day${remaining}${errorsTie}.`;
 }
 
 function givenTable(given: readonly Outcome[]): Table {
@@ -255,6 +258,7 @@ async function typicalDay(
       resample: false,
       policy: resolved.policy.name,
       policyHash: resolved.hash,
+      options: config,
     };
     const provenance = { source };
     const { summary } = await simulate({ trace, policy, config, out, replace: true, provenance });

@@ -26,6 +26,7 @@ import {
   PLAIN,
   ramConfig,
   serverConfig,
+  tieText,
   USUAL_DAYS,
   USUAL_SERVER,
 } from './one-server.ts';
@@ -130,8 +131,8 @@ function conclude(rows: readonly ResultRow[]): Findings {
   const unfinished = rows.filter(({ summary }) => summary['completed'] !== summary['cells']).length;
   const lesson = ours.find(({ part, trace }) => part === PART.profiles && trace === LESSON)!;
   const plain = rivalOf(lesson, PLAIN)!;
-  const errors = `${errorsOf(lesson).toFixed(2)} errors a day against ${errorsOf(plain).toFixed(2)}`;
-  const minutes = `${minutesText(lostBy(lesson).mean)} minutes lost against ${minutesText(lostBy(plain).mean)}`;
+  const errors = `${errorsOf(lesson).toFixed(2)} errors a day against ${errorsOf(plain).toFixed(2)}${tieText(lesson.rows, plain.rows, ERRORS)}`;
+  const minutes = `${minutesText(lostBy(lesson).mean)} minutes lost against ${minutesText(lostBy(plain).mean)}${tieText(lesson.rows, plain.rows, LOST)}`;
   return {
     finding: `A lesson of ${LESSON_USERS} under ${OURS} and ${PLAIN}: ${errors}, and ${minutes}.`,
     tables: [table],
@@ -139,7 +140,7 @@ function conclude(rows: readonly ResultRow[]): Findings {
       barsFigure(
         'lost',
         'Minutes lost per user and day',
-        'Bars are means over generated days, lines their 95 % bootstrap intervals.',
+        'Bars are means over generated days, lines their 95 % intervals.',
         ours
           .filter(({ part }) => part === PART.profiles)
           .map((own) => ({

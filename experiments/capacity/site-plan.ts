@@ -4,6 +4,7 @@ import { resolvePolicy } from '../../sim/policy-file.ts';
 import { delayMinutes } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { scaleGpuMemory } from '../../traces/native/gpu-memory.ts';
+import { workOf } from '../../traces/native/notes.ts';
 import { sessionsByUser, withMoreUsers } from '../../traces/native/population.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { type FixedCluster, fixedConfig, plannedWork, simulateFixed } from './fixed-hosts.ts';
@@ -206,6 +207,13 @@ class Trials {
     this.#signal = signal;
   }
 
+  /** The hosts that the work would keep busy if it were spread evenly, on whole GPUs. */
+  hostsForMeanLoad(): number {
+    const gpus = Math.max(1, ...hostTypesOf(fixedConfig(this.#cluster)).map((type) => type.gpus));
+    const growth = 1 + this.#addedUsers / sessionsByUser(this.#trace).length;
+    return Math.ceil((growth * workOf(this.#trace)) / 1000 / Math.max(1, this.#trace.endMs) / gpus);
+  }
+
   /** Whether every seed's run is good. Stops at the first that is not. */
   async every(hosts: number, isGood: (run: Summary) => boolean, moreUsers = 0): Promise<boolean> {
     for (const seed of this.#seeds) {
@@ -258,10 +266,13 @@ async function roomForUsers(
 
 async function size(name: string, search: SiteSearch, trials: Trials): Promise<Sizing> {
   const { replicas, maxHosts } = trials;
-  const fewestFor = (target: Target): Promise<number | undefined> =>
-    fewest(replicas, search.hosts, { max: maxHosts }, (count) =>
-      trials.every(count, (run) => isMet(target, run)),
-    );
+  const fewestFor = async (target: Target): Promise<number | undefined> => {
+    const isEnough = (count: number) => trials.every(count, (run) => isMet(target, run));
+    // Overloaded clusters take longest to simulate, so try them only if the next larger will do.
+    const min = Math.min(maxHosts, Math.max(replicas, trials.hostsForMeanLoad()));
+    const found = await fewest(min, search.hosts, { max: maxHosts }, isEnough);
+    return found === min ? fewest(replicas, min, { max: min }, isEnough) : found;
+  };
   const hosts = await fewestFor(search.target);
   const summaries = await trials.all(hosts ?? maxHosts);
   const worst = (column: string): number => worstOf(summaries, column);
@@ -271,11 +282,13 @@ async function size(name: string, search: SiteSearch, trials: Trials): Promise<S
     dailyWaitMinutes: 1.1 * dailyWaitMinutes + 1,
   };
   const useful = hosts === undefined ? await fewestFor(nearlyAsGood) : undefined;
-  const hasRoom = summaries.every((each) => Number(each['immediate_share']) > 0.99);
+  const hasRoom = summaries.every(
+    (each) => Number(each['queue_mean_ms']) <= 0.01 * Number(each['delay_mean_ms']),
+  );
   return {
     name,
     // Report that more servers do not help only if the delay levels off well below the largest size
-    // tried, or if hardly a cell waits for GPUs there. Otherwise servers may still be lacking.
+    // tried, or if hardly any of it is queueing there. Otherwise servers may still be lacking.
     ...(useful !== undefined && (useful <= maxHosts / 2 || hasRoom) && { usefulHosts: useful }),
     isMet: hosts !== undefined,
     hosts: hosts ?? maxHosts,

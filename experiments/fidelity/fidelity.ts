@@ -1,7 +1,7 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { unitOf } from '../../core/record/columns.ts';
-import { MEASURES, type Measure, shownValue } from '../../sim/record/measures.ts';
+import { isAboutBound, MEASURES, type Measure, shownValue } from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import type { SharedMemory } from '../../sim/recorded/gpu-memory.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
@@ -255,18 +255,13 @@ async function heldOutOf(run: RecordedRun): Promise<ComparedHeadline[]> {
   );
 }
 
-/**
- * Measures based on the lower bound of GPU-hours. They are not compared, because that bound is
- * computed from the trace and says nothing about the simulator's accuracy.
- */
-const OF_THE_BOUND = ['oracle_host_gpu_hours', 'lower_bound_multiple'];
-
 /** Rare events on shared GPUs. Each is compared if the live run or a simulation has any. */
 const OF_SHARING = ['parkings', 'restarts', 'suspensions', 'oom_errors'];
 
 /**
  * Compares live and simulated values of the given metrics. Skips savings against another policy,
- * other rare events, and metrics based on the lower bound of GPU-hours.
+ * other rare events, and metrics based on the lower bound of GPU-hours, which depends on the trace
+ * alone.
  */
 function headlinesOf(
   measures: readonly Measure[],
@@ -276,7 +271,7 @@ function headlinesOf(
   return measures
     .filter(
       ({ name, needsSameWork, isRare }) =>
-        !needsSameWork && (!isRare || OF_SHARING.includes(name)) && !OF_THE_BOUND.includes(name),
+        !needsSameWork && (!isRare || OF_SHARING.includes(name)) && !isAboutBound(name),
     )
     .map((measure) => headlineOf(measure, live, simulated))
     .filter((each) => !OF_SHARING.includes(each.name) || each.live > 0 || each.high > 0);

@@ -2,7 +2,7 @@ import * as Plot from '@observablehq/plot';
 import type { Interval } from '../statistics.ts';
 import { backdrop, drawPanel } from './drawing/document.ts';
 import { textWidth } from './drawing/labels.ts';
-import { shortNumber } from './drawing/numbers.ts';
+import { shortNumber, tickNumber } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
 import { INK } from './drawing/theme.ts';
 import type { Figure } from './figure.ts';
@@ -58,8 +58,10 @@ function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): str
       y += BAR;
     }
   }
-  const ends = bars.flatMap(({ value }) => [value.mean, value.high]).filter(Number.isFinite);
-  const min = Math.min(0, ...bars.map(({ value }) => value.mean));
+  const ends = bars
+    .flatMap(({ value }) => [value.low, value.mean, value.high])
+    .filter(Number.isFinite);
+  const min = Math.min(0, ...ends);
   const max = Math.max(0, ...ends) || 1;
   return drawPanel({
     title: `${title}: ${measure.title}`,
@@ -80,7 +82,7 @@ function barPanel(title: string, measure: BarMeasure, styles: SeriesStyles): str
           x: {
             label: measure.unit || 'number',
             domain: [min, max],
-            tickFormat: shortNumber,
+            tickFormat: tickNumber,
             ticks: 5,
           },
           y: { domain: [0, y], range: [2, y + 2], axis: null },

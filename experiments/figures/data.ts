@@ -1,3 +1,5 @@
+import { summaryValue } from '../../sim/record/measures.ts';
+import { type Interval, rangeOf, tInterval } from '../statistics.ts';
 import type { Point } from './drawing/document.ts';
 
 /** The columns of a run's timeline.csv that figures plot; `report/run-data.ts` loads them. */
@@ -30,6 +32,8 @@ export interface RunColumns {
   readonly tctsMs: Float64Array;
   /** the row of summary.csv; numbers where the column is numeric */
   readonly summary: Readonly<Record<string, string | number>>;
+  /** the summaries of all seeds of this policy, from which figures draw their spread */
+  readonly seeds?: readonly RunColumns['summary'][];
   readonly money: MoneyRates;
 }
 
@@ -92,4 +96,11 @@ const DAY_MS = 86_400_000;
 export function numberOf(run: RunColumns, column: string): number {
   const value = run.summary[column];
   return typeof value === 'number' ? value : Number.NaN;
+}
+
+/** A column's mean over a run's seeds, with its interval; undefined with fewer than two values. */
+export function spreadOf({ seeds = [] }: RunColumns, column: string): Interval | undefined {
+  const values = seeds.map((summary) => summaryValue(summary, column));
+  const interval = tInterval(values, rangeOf(column));
+  return interval.count > 1 ? interval : undefined;
 }

@@ -1,7 +1,7 @@
 import * as Plot from '@observablehq/plot';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
 import { thinCdf } from '../statistics.ts';
-import type { RunColumns } from './data.ts';
+import { type RunColumns, spreadOf } from './data.ts';
 import { backdrop, drawPanel, seriesLine } from './drawing/document.ts';
 import { durationLabel, durationTicks } from './drawing/numbers.ts';
 import type { SeriesStyles } from './drawing/series-styles.ts';
@@ -19,6 +19,7 @@ export function delayFigure(runs: readonly RunColumns[]): Figure {
     'Delay (logarithmic)',
     runs,
     (run) => run.delaysMs,
+    'delay',
   );
 }
 
@@ -34,8 +35,14 @@ export function completionFigure(runs: readonly RunColumns[]): Figure {
     'Task completion time (logarithmic)',
     runs,
     (run) => run.tctsMs,
+    'tct',
   );
 }
+
+/** The percentiles of summary.csv whose spread over the seeds is drawn. */
+const PERCENTILES = [50, 90, 99];
+/** The policies' intervals are this many px apart, so that none hides another. */
+const STAGGER = 3;
 
 type Values = (run: RunColumns) => Float64Array;
 
@@ -44,11 +51,12 @@ function distribution(
   axis: string,
   runs: readonly RunColumns[],
   values: Values,
+  measure: 'delay' | 'tct',
 ): Figure {
   return {
     ...words,
     policies: runs.map(({ label }) => label),
-    draw: (styles) => [curvesPanel(words.title, axis, runs, values, styles)],
+    draw: (styles) => [curvesPanel(words.title, axis, runs, values, measure, styles)],
   };
 }
 
@@ -57,18 +65,29 @@ function curvesPanel(
   axis: string,
   runs: readonly RunColumns[],
   values: Values,
+  measure: 'delay' | 'tct',
   styles: SeriesStyles,
 ): string {
   // Plot log10 of the time on a linear axis, because Observable Plot drops some labels of a
   // logarithmic scale. Zero has no logarithm, so times below 1 ms are drawn at 1 ms.
+  const place = (ms: number): number => Math.log10(Math.max(1, ms) / 1000);
   const curves = runs.map((run) => ({
     style: styles.get(run.label)!,
     points: thinCdf(values(run), 160).map((p) => ({
-      x: Math.log10(Math.max(1, p.x) / 1000),
+      x: place(p.x),
       y: p.y * 100,
     })),
+    spreads: PERCENTILES.flatMap((y) => {
+      const spread = spreadOf(run, `${measure}_p${y}_ms`);
+      return spread
+        ? [{ y, x: place(spread.mean), low: place(spread.low), high: place(spread.high) }]
+        : [];
+    }),
   }));
-  const ends = curves.flatMap(({ points }) => points.map(({ x }) => x));
+  const ends = curves.flatMap(({ points, spreads }) => [
+    ...points.map(({ x }) => x),
+    ...spreads.flatMap(({ x, high }) => [x, high]),
+  ]);
   const min = ends.reduce((a, b) => Math.min(a, b), 0);
   const max = ends.reduce((a, b) => Math.max(a, b), min + 1);
   const ticks = durationTicks(min - 0.1, max, 330);
@@ -102,6 +121,13 @@ function curvesPanel(
             ...backdrop('both', ticks),
             Plot.ruleY([0]),
             ...curves.map(({ style, points }) => seriesLine(points, style, 'step-after')),
+            ...curves.flatMap(({ style: { color }, spreads }, at) => {
+              const dy = STAGGER * (at - (curves.length - 1) / 2);
+              const x1 = ({ low }: { low: number }): number => Math.max(min - 0.1, low);
+              const line = Plot.ruleY(spreads, { y: 'y', x1, x2: 'high', stroke: color, dy });
+              const dot = Plot.dot(spreads, { x: 'x', y: 'y', fill: color, r: 3, dy });
+              return spreads.length === 0 ? [] : [line, dot];
+            }),
           ],
         },
       },

@@ -11,6 +11,8 @@ export interface Setting {
   readonly isDefault: boolean;
   readonly gpuHours: number;
   readonly delayMs: number;
+  /** half the width of the 95 % interval of `gpuHours`; absent or NaN with one seed */
+  readonly marginHours?: number;
 }
 
 export interface FrontierPanel {
@@ -37,7 +39,7 @@ export function frontierFigure(panels: readonly FrontierPanel[], boundHours: num
     name: 'frontier',
     title: 'GPU-hours against delay',
     caption:
-      "Each dot is one setting of a policy's options, and a ring its defaults. A line joins the settings that no other of that policy beats in both measures. Lower left is better.",
+      "Each dot is one setting of a policy's options, and a ring its defaults. A line joins the settings that no other of that policy beats in both measures. Upright lines are 95 % intervals of their GPU-hours; the delay is pooled over all seeds. Lower left is better.",
     policies,
     draw: (styles) => panels.map((panel) => drawFrontier(panel, policies, boundHours, styles)),
   };
@@ -80,6 +82,14 @@ function drawFrontier(
   const ticks = durationTicks(across[0]!, across[1]!, 330);
   const levels = MULTIPLES.map(Math.log10).filter((level) => level <= up[1]!);
   const own = (policy: string) => shown.filter((each) => each.policy === policy);
+  const spreadsOf = (some: readonly Setting[]) =>
+    some.flatMap((each) => {
+      const { gpuHours, marginHours = 0 } = each;
+      const level = (hours: number): number =>
+        Math.min(up[1]!, Math.max(up[0]!, Math.log10(Math.max(0, hours) / boundHours)));
+      const [low, high] = [level(gpuHours - marginHours), level(gpuHours + marginHours)];
+      return marginHours > 0 ? [{ x: pointOf(each).x, low, high }] : [];
+    });
   const marksOf = (policy: string): Plot.Markish[] => {
     const style = styles.get(policy)!;
     const best = unbeaten(own(policy)).map(pointOf);
@@ -87,6 +97,13 @@ function drawFrontier(
     const dots = { x: 'x', y: 'y', fill: style.color, r: 3 };
     return [
       Plot.dot(own(policy).map(pointOf), { ...dots, r: 2.5, fillOpacity: 0.35 }),
+      Plot.ruleX(spreadsOf(unbeaten(own(policy))), {
+        x: 'x',
+        y1: 'low',
+        y2: 'high',
+        stroke: style.color,
+        strokeOpacity: 0.5,
+      }),
       seriesLine(best, style),
       Plot.dot(best, dots),
       Plot.dot(defaults.map(pointOf), { ...dots, r: 4.5, fill: PAPER, stroke: style.color }),

@@ -2,7 +2,7 @@ import * as Plot from '@observablehq/plot';
 import { integrateHours, type RunColumns, thinIndexes, thinMeans, timeAxis } from './data.ts';
 import { backdrop, drawPanel } from './drawing/document.ts';
 import { linesPanel, type Series } from './drawing/lines.ts';
-import { shortNumber } from './drawing/numbers.ts';
+import { shortNumber, tickNumber } from './drawing/numbers.ts';
 import { ORACLE, renamed, type SeriesStyles } from './drawing/series-styles.ts';
 import type { Figure } from './figure.ts';
 
@@ -49,12 +49,19 @@ function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
       {
         height: 54 + ROW * runs.length,
         options: {
-          marginLeft: 40,
+          marginLeft: 48,
           marginRight: 8,
           marginTop: 14,
           marginBottom: 40,
           x: { label },
-          y: { label: null, zero: true, nice: true, ticks: 2, tickFormat: shortNumber },
+          y: {
+            label: 'GPUs',
+            labelAnchor: 'center',
+            zero: true,
+            nice: true,
+            ticks: 2,
+            tickFormat: tickNumber,
+          },
           fy: { domain: runs.map((run) => run.label), label: null, axis: null, padding: 0.28 },
           marks: [
             ...backdrop('y'),
@@ -86,20 +93,28 @@ function meansOf({ label, timeline }: RunColumns): string {
 /**
  * Plots each run's cumulative GPU-hours. For comparison it shows the GPU-hours that sessions
  * reserve, and those of the oracle, which holds GPUs only while cells run.
+ * @param isBounded whether the oracle is a lower bound for all runs, and is drawn
  */
-export function gpuHoursFigure(runs: readonly RunColumns[]): Figure {
+export function gpuHoursFigure(runs: readonly RunColumns[], isBounded = true): Figure {
   const title = 'GPU-hours so far';
   return {
     name: 'gpu-hours',
     title,
-    caption:
-      'GPUs of all hosts that are up, added up over time. The oracle starts every cell at its submission and holds its GPUs only while it runs: no policy can need fewer.',
+    caption: `GPUs of all hosts that are up, added up over time.${isBounded ? ORACLE_CAPTION : ''}`,
     policies: runs.map((run) => run.label),
-    draw: (styles) => [sumsPanel(title, runs, styles)],
+    draw: (styles) => [sumsPanel(title, runs, styles, isBounded)],
   };
 }
 
-function sumsPanel(title: string, runs: readonly RunColumns[], styles: SeriesStyles): string {
+const ORACLE_CAPTION =
+  ' The oracle starts every cell at its submission, and holds its GPUs only while it runs.';
+
+function sumsPanel(
+  title: string,
+  runs: readonly RunColumns[],
+  styles: SeriesStyles,
+  isBounded: boolean,
+): string {
   const { label, perMs } = timeAxis(runs);
   const series = (
     name: string,
@@ -120,7 +135,7 @@ function sumsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
   const { timeMs, oracleGpus, demandedGpus } = runs[0]!.timeline;
   if (!runs.some((run) => run.policy === 'reservation'))
     lines.unshift(series('if reserved', RESERVED, timeMs, demandedGpus));
-  lines.push(series('oracle', ORACLE, timeMs, oracleGpus));
+  if (isBounded) lines.push(series('oracle', ORACLE, timeMs, oracleGpus));
   return linesPanel({
     title,
     x: { label, zero: true },

@@ -2,7 +2,7 @@ export { type BarMeasure, type BarValue, barsFigure } from './bars.ts';
 export { type CurveMeasure, type CurveValue, curvesFigure } from './curves.ts';
 export type { RunColumns, TimelineColumns } from './data.ts';
 export { completionFigure, delayFigure } from './distributions.ts';
-export { escapeText, lineSample, SAMPLE } from './drawing/document.ts';
+export { escapeText, lineSample, SAMPLE, withFootnote } from './drawing/document.ts';
 export { distinctForm, durationLabel, shortNumber } from './drawing/numbers.ts';
 export type { Names, SeriesStyle } from './drawing/series-styles.ts';
 export { darkRules } from './drawing/theme.ts';

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
 import { paidGpuHours } from '../../sim/record/measures.ts';
-import { numberOf, type RunColumns } from './data.ts';
+import { numberOf, type RunColumns, spreadOf } from './data.ts';
 import { type Axes, backdrop, drawPanel, PANEL_WIDTH } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
 import { durationLabel, durationTicks, roughly, shortNumber } from './drawing/numbers.ts';
@@ -13,8 +13,9 @@ const BOTTOM = 22;
 
 /**
  * Builds a report's overview chart, which shows each policy's GPU-hours and cell delay in one row.
+ * @param isBounded whether the lower bound holds for all runs, and is drawn
  */
-export function overviewFigure(runs: readonly RunColumns[]): Figure {
+export function overviewFigure(runs: readonly RunColumns[], isBounded = true): Figure {
   const title = 'GPU-hours and delay';
   return {
     name: 'overview',
@@ -22,11 +23,16 @@ export function overviewFigure(runs: readonly RunColumns[]): Figure {
     caption:
       'GPU-hours count all hosts that are up or booting. The solid part of a bar is time spent running cells, and the pale part is idle time. The delay of a cell lasts from its submission until its code runs. The dot marks the median delay, and the line ends at the 99th percentile (p99).',
     policies: runs.map(({ label }) => label),
-    draw: (styles) => [rowsPanel(title, renamed(runs, styles), styles)],
+    draw: (styles) => [rowsPanel(title, renamed(runs, styles), styles, isBounded)],
   };
 }
 
-function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesStyles): string {
+function rowsPanel(
+  title: string,
+  runs: readonly RunColumns[],
+  styles: SeriesStyles,
+  isBounded: boolean,
+): string {
   const labels = runs.map(({ label }) => label);
   const names = roomOf(labels);
   const left = 6 + names.width;
@@ -41,7 +47,7 @@ function rowsPanel(title: string, runs: readonly RunColumns[], styles: SeriesSty
     title,
     words: runs.map(wordsOf).join(' '),
     axes: [
-      { ...hoursAxes(runs, styles, left, shared), width, height },
+      { ...hoursAxes(runs, styles, { ...shared, marginLeft: left }, isBounded), width, height },
       { ...delayAxes(runs, styles, shared), width: PANEL_WIDTH - 12 - width, height },
     ],
   });
@@ -52,12 +58,17 @@ type DrawnAxes = Pick<Axes, 'title' | 'note' | 'options'>;
 function hoursAxes(
   runs: readonly RunColumns[],
   styles: SeriesStyles,
-  marginLeft: number,
   shared: Plot.PlotOptions,
+  isBounded: boolean,
 ): DrawnAxes {
   const paid = (run: RunColumns) => paidGpuHours(run.summary);
-  const bound = [numberOf(runs[0]!, 'oracle_host_gpu_hours')].filter(Number.isFinite);
-  const busy = (run: RunColumns) => numberOf(run, 'busy_gpu_hours');
+  const end = (run: RunColumns) => spreadOf(run, 'paid_gpu_hours')?.high ?? paid(run);
+  // Policies that drop different work have different bounds, of which the least holds for all.
+  const least = Math.min(...runs.map((run) => numberOf(run, 'oracle_host_gpu_hours')));
+  const bound = isBounded ? [least] : [];
+  // Cells that share a GPU are busy side by side, but the GPU is bound only once.
+  const busy = (run: RunColumns) =>
+    Math.min(numberOf(run, 'busy_gpu_hours'), numberOf(run, 'bound_gpu_hours'));
   const bar = { y: 'label', x1: 0, fill: (run: RunColumns) => styles.get(run.label)!.color };
   const text = { y: 'label', fontSize: 12 } as const;
   return {
@@ -65,22 +76,23 @@ function hoursAxes(
     note: 'solid: running, pale: idle',
     options: {
       ...shared,
-      marginLeft,
       marginRight: 10 + textWidth('12,34'),
-      x: { domain: [0, Math.max(1e-9, ...bound, ...runs.map(paid))], axis: null },
+      x: { domain: [0, Math.max(1e-9, ...runs.map(end))], axis: null },
       marks: [
         Plot.barX([...runs], { ...bar, x2: paid, fillOpacity: 0.35 }),
         Plot.barX([...runs], { ...bar, x2: busy }),
         Plot.ruleX(bound, { stroke: INK, strokeDasharray: '2 2' }),
+        ...whiskers(runs, 'paid_gpu_hours', (hours) => hours),
         Plot.text(bound, {
-          x: (hours: number) => hours,
-          frameAnchor: 'bottom',
-          text: (hours: number) => `lower bound: ${shortNumber(hours)}`,
+          frameAnchor: 'bottom-left',
+          text: (hours: number) => `dashed: lower bound, ${shortNumber(hours)}`,
+          dx: -Number(shared.marginLeft),
+          fontSize: 11,
           dy: 16,
         }),
         Plot.text([...runs], {
           ...text,
-          x: paid,
+          x: end,
           text: (run: RunColumns) => shortNumber(paid(run)),
           textAnchor: 'start',
           dx: 5,
@@ -107,7 +119,13 @@ function delayAxes(
   const place = (ms: number) => Math.log10(Math.max(1, ms) / 1000);
   const half = (run: RunColumns) => place(numberOf(run, 'delay_p50_ms'));
   const max = (run: RunColumns) => place(numberOf(run, 'delay_p99_ms'));
-  const domain = [Math.floor(Math.min(-1, ...runs.map(half))), Math.max(0, ...runs.map(max))];
+  const end = (run: RunColumns) =>
+    Math.max(
+      max(run),
+      ...['delay_p50_ms', 'delay_p99_ms'].map((name) => place(spreadOf(run, name)?.high ?? 0)),
+    );
+  const domain = [Math.floor(Math.min(-1, ...runs.map(half))), Math.max(0, ...runs.map(end))];
+  const within = (ms: number) => Math.max(domain[0]!, place(ms));
   const ticks = durationTicks(domain[0]!, domain[1]!, 110);
   const color = (run: RunColumns) => styles.get(run.label)!.color;
   return {
@@ -135,6 +153,8 @@ function delayAxes(
           strokeOpacity: 0.5,
         }),
         Plot.dot(runs, { y: 'label', x: half, fill: color, r: 5 }),
+        ...whiskers(runs, 'delay_p50_ms', within),
+        ...whiskers(runs, 'delay_p99_ms', within),
         Plot.text(runs, {
           y: 'label',
           x: half,
@@ -148,6 +168,20 @@ function delayAxes(
       ],
     },
   };
+}
+
+/** Thin lines for the 95 % interval of a column, in the rows of the runs that have several seeds. */
+function whiskers(
+  runs: readonly RunColumns[],
+  column: string,
+  place: (value: number) => number,
+): Plot.Markish[] {
+  const spreads = runs.flatMap((run) => {
+    const spread = spreadOf(run, column);
+    return spread ? [{ label: run.label, low: place(spread.low), high: place(spread.high) }] : [];
+  });
+  const line = { y: 'label', x1: 'low', x2: 'high', stroke: INK, strokeWidth: 1.3 };
+  return spreads.length === 0 ? [] : [Plot.ruleY(spreads, line)];
 }
 
 function wordsOf(run: RunColumns): string {

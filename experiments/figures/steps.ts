@@ -1,5 +1,7 @@
 import * as Plot from '@observablehq/plot';
 import { DELAY_STEPS, RUN_STEPS } from '../../core/cell-steps.ts';
+import { summaryValue } from '../../sim/record/measures.ts';
+import { tInterval } from '../statistics.ts';
 import { numberOf, type RunColumns } from './data.ts';
 import { drawPanel } from './drawing/document.ts';
 import { linesOf, roomOf, textWidth } from './drawing/labels.ts';
@@ -25,6 +27,8 @@ interface Cell {
   readonly step: string;
   readonly seconds: number;
   readonly share: number;
+  /** half the width of the 95 % interval of `seconds`; NaN with one seed */
+  readonly margin: number;
 }
 
 /** Mean time per completed cell in each step outside user code: steps as rows, runs as columns. */
@@ -57,7 +61,7 @@ function stepsPanel(
   styles: SeriesStyles,
 ): string {
   const cells = runs.flatMap(cellsOf).filter((cell) => rows.includes(cell.step));
-  const left = 8 + Math.max(...rows.map((step) => textWidth(step)));
+  const left = 16 + Math.max(...rows.map((step) => textWidth(step)));
   const top = 12 + roomOf(runs.map(({ label }) => label)).height;
   const wordsOf = (label: string) => {
     const mine = cells.filter((cell) => cell.label === label && cell.seconds > 0);
@@ -68,7 +72,7 @@ function stepsPanel(
     words: runs.map(({ label }) => wordsOf(label)).join(' '),
     axes: [
       {
-        height: 4 + top + ROW * rows.length,
+        height: 4 + top + (cells.some(({ margin }) => margin > 0) ? ROW + 10 : ROW) * rows.length,
         options: {
           marginLeft: left,
           marginRight: 4,
@@ -98,7 +102,7 @@ function stepsPanel(
             Plot.text(cells, {
               x: 'label',
               y: 'step',
-              text: (cell: Cell) => (cell.seconds > 0 ? durationLabel(cell.seconds) : '–'),
+              text: (cell: Cell) => cellText(cell),
             }),
           ],
           opacity: { type: 'identity' },
@@ -127,9 +131,24 @@ function cellsOf(run: RunColumns): Cell[] {
       step,
       seconds: seconds[i]!,
       share: share(seconds[i]!),
+      margin: marginOf(run, [step]),
     })),
-    { label: run.label, step: 'sum', seconds: total, share: 1 },
+    { label: run.label, step: 'sum', seconds: total, share: 1, margin: marginOf(run, STEPS) },
   ];
+}
+
+function marginOf({ seeds = [] }: RunColumns, steps: readonly string[]): number {
+  const sums = seeds.map((summary) =>
+    steps.reduce((sum, step) => sum + (summaryValue(summary, `${step}_mean_ms`) || 0), 0),
+  );
+  const { mean, high } = tInterval(sums);
+  return (high - mean) / 1000;
+}
+
+function cellText({ seconds, margin }: Cell): string {
+  if (!(seconds > 0)) return '–';
+  // Equal values can leave a margin of rounding errors.
+  return durationLabel(seconds) + (margin > 1e-6 ? `\n± ${durationLabel(margin, 2)}` : '');
 }
 
 function named(step: string): string {

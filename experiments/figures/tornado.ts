@@ -16,6 +16,8 @@ export interface Effect {
   readonly low: number;
   /** change of the plotted metric when the option is raised; NaN if that was not simulated */
   readonly high: number;
+  /** half the widths of the 95 % intervals of `low` and `high`; absent or NaN with one seed */
+  readonly margins?: readonly [low: number, high: number];
 }
 
 interface Bar {
@@ -24,6 +26,7 @@ interface Bar {
   readonly top: number;
   readonly setting: string;
   readonly value: number;
+  readonly margin: number;
 }
 
 const SHOWN = 12;
@@ -50,11 +53,24 @@ export function tornadoFigure(
     .sort((a, b) => size(b) - size(a) || (a.label < b.label ? -1 : 1))
     .slice(0, SHOWN);
   const bars = ranked.flatMap((effect, row): Bar[] => [
-    { color: LOWERED, top: row * ROW + 20, setting: effect.lowSetting, value: effect.low },
-    { color: RAISED, top: row * ROW + 20 + BAR, setting: effect.highSetting, value: effect.high },
+    {
+      color: LOWERED,
+      top: row * ROW + 20,
+      setting: effect.lowSetting,
+      value: effect.low,
+      margin: effect.margins?.[0] || 0,
+    },
+    {
+      color: RAISED,
+      top: row * ROW + 20 + BAR,
+      setting: effect.highSetting,
+      value: effect.high,
+      margin: effect.margins?.[1] || 0,
+    },
   ]);
   const height = ROW * Math.max(1, ranked.length);
-  const max = 2.1 * Math.max(1e-9, largest);
+  const max =
+    2.1 * Math.max(1e-9, ...bars.map(({ value, margin }) => Math.abs(value) + margin || 0));
   const panel = drawPanel({
     title,
     words: ranked.map((effect) => `${effect.label}: ${sidesOf(effect)}.`).join(' '),
@@ -96,7 +112,7 @@ export function tornadoFigure(
   return {
     name,
     title,
-    caption: `Change of ${measure} when one option is set lower or higher and all others keep their defaults, mean over seeds. The other ${rest} options move it less.`,
+    caption: `Change of ${measure} when one option is set lower or higher and all others keep their defaults, mean over seeds, with its 95 % interval. The other ${rest} options move it less.`,
     policies: [],
     draw: () => [panel],
   };
@@ -104,7 +120,7 @@ export function tornadoFigure(
 
 function barMarks(bars: readonly Bar[]): Plot.Markish[] {
   const label = {
-    x: 'value',
+    x: (bar: Bar) => bar.value + Math.sign(bar.value) * bar.margin,
     y: (bar: Bar) => bar.top + BAR / 2,
     text: (bar: Bar) => `${bar.setting}: ${signed(bar.value)}`,
     fontSize: 11,
@@ -117,6 +133,16 @@ function barMarks(bars: readonly Bar[]): Plot.Markish[] {
       y2: (bar: Bar) => bar.top + BAR,
       fill: (bar: Bar) => bar.color,
     }),
+    Plot.link(
+      bars.filter(({ margin }) => margin > 0),
+      {
+        x1: (bar: Bar) => bar.value - bar.margin,
+        x2: (bar: Bar) => bar.value + bar.margin,
+        y: label.y,
+        stroke: INK,
+        strokeWidth: 1.3,
+      },
+    ),
     Plot.text(
       bars.filter(({ value }) => value > 0),
       { ...label, dx: 4, textAnchor: 'start' },

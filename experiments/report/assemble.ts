@@ -8,6 +8,7 @@ import { writePage } from './files.ts';
 import type { Findings, Table } from './findings.ts';
 import type { Page } from './page.ts';
 import { removeListed, writeReportIndex } from './report-index.ts';
+import { picturedGroups } from './run-figures.ts';
 import type { Study } from './study.ts';
 import { sweptOptions, withSweptOptions } from './swept-options.ts';
 
@@ -36,6 +37,7 @@ export function writeAssembled(
     remarks,
     tables: rows.every(({ config }) => config.fixed) ? tables.map(withoutSalesRows) : tables,
     figures,
+    runs: picturedGroups(rows).map((group) => `runs/${group.rows[0]!.key}`),
     settings: [
       ['command', study.command],
       ...study.matrices.map((m): [string, string] => [`experiment ${m.name}`, JSON.stringify(m)]),

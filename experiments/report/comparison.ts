@@ -1,9 +1,17 @@
 import { unitOf } from '../../core/record/columns.ts';
-import { MEASURES, type Measure } from '../../sim/record/measures.ts';
+import {
+  hasLowerBound,
+  isAboutBound,
+  MEASURES,
+  type Measure,
+  measureNamed,
+  summaryValue,
+} from '../../sim/record/measures.ts';
 import type { Summary } from '../../sim/record/summary.ts';
-import { isSameWork, workRemarks } from '../../sim/record/work.ts';
-import { bootstrapInterval, type Interval, tInterval } from '../statistics.ts';
+import { isSameWork, type WorkRemark, workRemarks } from '../../sim/record/work.ts';
+import { type Interval, pairedInterval, rangeOf, tInterval } from '../statistics.ts';
 import type { ResultRow } from '../store/result.ts';
+import { notesOfSeeds } from './seed-notes.ts';
 
 /** The results of runs that differ only in their seed. */
 export interface Group {
@@ -66,10 +74,12 @@ export function partnerFinder(rows: readonly ResultRow[], sameOptions = true): P
 
 /** Statistics of one metric over the seeds of a policy: mean, confidence intervals and range. */
 export interface Intervals {
-  /** the metric's mean over seeds, with Student's t confidence interval */
+  /** the metric's mean over seeds, with Student's 95 % confidence interval */
   readonly t: Interval;
-  /** the metric's mean over seeds, with a bootstrap confidence interval */
+  /** the same, cut off where the metric cannot go */
   readonly value: Interval;
+  /** the metric for each seed; NaN for a run that has no value */
+  readonly bySeed: readonly number[];
   readonly min: number;
   readonly max: number;
 }
@@ -79,12 +89,17 @@ export interface Intervals {
  * seed. Runs without a finite value are skipped.
  */
 export function measureGroup(group: Group, measure: Measure, partner: Partner): Intervals {
-  const values = group.rows
-    .map((row) => measure.of(row.summary, partner(row)))
-    .filter((value) => Number.isFinite(value));
+  const bySeed = group.rows.map((row) => measure.of(row.summary, partner(row)));
+  const values = bySeed.filter(Number.isFinite);
   const min = values.length > 0 ? Math.min(...values) : Number.NaN;
   const max = values.length > 0 ? Math.max(...values) : Number.NaN;
-  return { t: tInterval(values), value: bootstrapInterval(values), min, max };
+  return {
+    t: tInterval(values),
+    value: tInterval(values, rangeOf(measure.name)),
+    bySeed,
+    min,
+    max,
+  };
 }
 
 /**
@@ -99,7 +114,7 @@ export interface Comparison {
   readonly policies: readonly ComparedPolicy[];
   readonly seeds: number;
   readonly varies: Varies;
-  /** notes on how the trace was read and what was dropped, for the first seed */
+  /** notes on how the trace was read and what was dropped, over all seeds */
   readonly notes: readonly string[];
 }
 
@@ -145,15 +160,19 @@ export function comparisonsOf(
     const { trace, cluster, options, policy, rows: first } = groups[0]!;
     const seeds = first.length;
     const drawn = first[0]!.resample ? 'workloads' : 'latencies';
+    const isBounded = members.every(({ summary, config }) => hasLowerBound(summary, config));
+    const shown = measures.map((each) =>
+      isAboutBound(each.name) && !isBounded ? { ...each, of: () => Number.NaN } : each,
+    );
     return {
       trace,
       cluster,
       options,
       baseline: policy,
-      policies: groups.map((group) => comparedPolicy(group, measures, partner)),
+      policies: groups.map((group) => comparedPolicy(group, shown, partner)),
       seeds,
       varies: seeds > 1 ? drawn : 'nothing',
-      notes: notesOfPolicies(groups.map((group) => group.rows[0]!)),
+      notes: notesOfPolicies(groups),
     };
   });
 }
@@ -179,27 +198,34 @@ function comparedPolicy(
   };
 }
 
-/**
- * Mean and confidence interval of a measure's difference from the baseline. Runs are paired by
- * seed: a pair shares its random numbers, so the differences vary less than the runs do.
- */
-function differenceOf(group: Group, measure: Measure, partner: Partner): Interval {
-  const values = group.rows.map((row) => {
-    const baseline = partner(row);
-    if (baseline === undefined) return Number.NaN;
-    return measure.of(row.summary, baseline) - measure.of(baseline, baseline);
-  });
-  return bootstrapInterval(values.filter((value) => Number.isFinite(value)));
+/** Mean and confidence interval of a measure's difference from the baseline, paired by seed. */
+function differenceOf({ rows }: Group, measure: Measure, partner: Partner): Interval {
+  const baselines = rows.map(partner);
+  return pairedInterval(
+    rows.map(({ summary }, at) => measure.of(summary, baselines[at])),
+    baselines.map((baseline) => (baseline ? measure.of(baseline, baseline) : Number.NaN)),
+    rangeOf(measure.name),
+  );
 }
+
+/** How bad a run is that has a remark of each kind, so that a report can quote the worst seed. */
+const SEVERITY: Record<WorkRemark['kind'], (run: Summary) => number> = {
+  late: (run) => -measureNamed('trace_end_done_share').of(run),
+  undone: (run) => -summaryValue(run, 'completed') / summaryValue(run, 'cells'),
+};
 
 function remarksOf({ policy, rows }: Group): Pick<ComparedPolicy, 'shortfall' | 'remarks'> {
   const found = rows.flatMap(({ seed, summary }) =>
-    workRemarks(summary).map((remark) => ({ ...remark, seed })),
+    workRemarks(summary).map((remark) => ({
+      ...remark,
+      seed,
+      severity: SEVERITY[remark.kind](summary),
+    })),
   );
   const remarks = grouped(found, ({ kind }) => kind).map((alike) => {
-    const { text, seed } = alike[0]!;
+    const { text, seed } = alike.reduce((a, b) => (b.severity > a.severity ? b : a));
     if (rows.length === 1) return `${policy} ${text}`;
-    return `${policy} ${text} (seed ${seed}; ${alike.length} of ${rows.length} seeds are affected)`;
+    return `${policy} ${text} (seed ${seed}, the worst; ${alike.length} of ${rows.length} seeds are affected)`;
   });
   const seeds = new Set(found.map(({ seed }) => seed)).size;
   if (seeds > 0 && rows.length > 1)
@@ -215,14 +241,15 @@ export function measured({ measures }: ComparedPolicy, name: string): ComparedMe
 }
 
 /**
- * Merges the trace import warnings of `runs`, one run per policy. A warning that only some runs
- * have is prefixed with the names of their policies.
+ * Merges the notes on the trace of all policies and seeds. A note that only some policies have is
+ * prefixed with their names.
  */
-function notesOfPolicies(runs: readonly ResultRow[]): string[] {
-  return [...new Set(runs.flatMap(({ notes }) => notes))].map((note) => {
-    const own = runs.filter(({ notes }) => notes.includes(note));
-    return own.length === runs.length
+function notesOfPolicies(groups: readonly Group[]): string[] {
+  const all = groups.map(({ policy, rows }) => ({ policy, notes: notesOfSeeds(rows) }));
+  return [...new Set(all.flatMap(({ notes }) => notes))].map((note) => {
+    const own = all.filter(({ notes }) => notes.includes(note));
+    return own.length === all.length
       ? note
-      : `${own.map(({ policy }) => policy.label).join(', ')}: ${note}`;
+      : `${own.map(({ policy }) => policy).join(', ')}: ${note}`;
   });
 }

@@ -198,9 +198,13 @@ export function notesOf({ policies, baseline, seeds, varies }: Comparison): stri
       'Users who lost their variables are assumed to rerun their short cells (up to 10 minutes ' +
         'each by default). The GPU-hours paid do not include those reruns.',
     );
+  if (policies.some((policy) => measured(policy, 'daily_lost_minutes').value.mean > 1_440))
+    notes.push(
+      'Minutes per user and day add up the waits of all cells that a user submitted in a day, so they can exceed a day.',
+    );
   if (seeds > 1)
     notes.push(
-      `Means over ${seeds} seeds with 95 % intervals. ` +
+      `Means over ${seeds} seeds with Student's 95 % intervals. ` +
         (varies === 'workloads'
           ? 'Each seed draws its own sessions, so that intervals tell about workloads too.'
           : 'Seeds vary latencies and random choices alone: intervals tell nothing about other workloads.') +

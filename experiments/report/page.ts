@@ -1,3 +1,4 @@
+import { quote } from 'shlex';
 import { isAboutWork } from '../../traces/native/notes.ts';
 import {
   type DrawnFigure,
@@ -26,6 +27,8 @@ export interface Page {
   readonly remarks: readonly string[];
   readonly tables: readonly Table[];
   readonly figures: readonly Figure[];
+  /** the folders of the pictured runs, relative to the report's own; absent in older reports */
+  readonly runs?: readonly string[];
   /** the command and configuration that reproduce the results, listed at the end of the page */
   readonly settings: readonly (readonly [name: string, value: string])[];
 }
@@ -89,14 +92,18 @@ const MAIN_ROWS = 40;
 export function reportPage(page: Page, { figures, styles }: DrawnFigures): string {
   const [first, ...others] = figures.map(figureHtml);
   const main = page.tables.find((table) => splitRows(table).major.length <= MAIN_ROWS);
-  const rest = page.tables.filter((table) => table !== main);
-  const open = [main, ...rest.filter(isShort)].map((table) => table && tableHtml(table, styles));
+  // The differences decide what a comparison shows, so they stand beside its main table.
+  const next = main && page.tables[page.tables.indexOf(main) + 1];
+  const leading = [main, next?.name === 'differences' ? next : undefined].flatMap((t) => t ?? []);
+  const rest = page.tables.filter((table) => !leading.includes(table));
+  const html = (table: Table): string => tableHtml(table, styles);
+  const parts = [first, ...leading.map(html), ...others, ...rest.filter(isShort).map(html)];
   const body = [
     headerHtml(page),
-    `<main><div class="parts">${[first, open[0], ...others, ...open.slice(1)].join('\n')}</div>`,
+    `<main><div class="parts">${parts.join('\n')}</div>`,
     ...rest.filter((table) => !isShort(table)).map((table) => foldedTable(table, styles)),
     settingsHtml(page.settings),
-    '<p>Any moment of a run in a browser: <code>npx nbos view FOLDER</code></p>',
+    viewHtml(page.runs ?? []),
     '</main>',
   ].join('\n');
   return htmlDocument(page.title, body, darkRules(body));
@@ -208,6 +215,12 @@ function isWord(value: string | number | null | undefined): boolean {
 function cellHtml(value: string | number | null): string {
   if (value === null || Number.isNaN(value)) return '–';
   return typeof value === 'number' ? shortNumber(value) : escapeText(value);
+}
+
+function viewHtml(runs: readonly string[]): string {
+  if (runs.length === 0) return '';
+  const commands = runs.map((run) => `<br><code>npx nbos view ${escapeText(quote(run))}</code>`);
+  return `<p>To see any moment of a run in a browser, type in this report's folder:${commands.join('')}</p>`;
 }
 
 function settingsHtml(settings: Page['settings']): string {

@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
 import { byShare, noteText } from '../../traces/native/notes.ts';
 import type { ImportNote, Trace } from '../../traces/native/trace.ts';
@@ -33,6 +33,9 @@ export async function writeReport(folder: string): Promise<string[]> {
   const index = readReportIndex(folder);
   if (index !== undefined) return rewriteIndexed(folder, index);
   if (existsSync(join(folder, RUN_FILE))) return writeRunsReport(folder, [await rowOf(folder)]);
+  // The report of `nbos demo --server` is complete, and its runs are not kept to draw it again.
+  if (['days.csv', 'report.html', 'figures'].every((name) => existsSync(join(folder, name))))
+    return [join(folder, 'report.html')];
   const rows: ResultRow[] = [];
   const comparison = readComparisonIndex(folder);
   const names = comparison?.runs.map((run) => run.folder) ?? runFoldersIn(folder);
@@ -104,6 +107,7 @@ async function writeRunsReport(
     ],
     tables: tables.filter(({ isForPeople }) => isForPeople),
     figures,
+    runs: rows.map((row) => relative(folder, row.folder) || '.'),
     settings: [
       ...(comparison?.settings ?? []),
       ['trace', `${trace.label} (SHA-256 ${(trace.spec as { path: string }).path || 'unknown'})`],

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { counted } from '../../core/text.ts';
-import { minutesText } from '../../sim/record/measures.ts';
+import { hasLowerBound, minutesText } from '../../sim/record/measures.ts';
 import { tablePath } from '../../traces/native/header.ts';
 import {
   completionFigure,
@@ -14,6 +14,7 @@ import {
   type RunColumns,
   stepsFigure,
   subscriptionFigure,
+  withFootnote,
 } from '../figures/index.ts';
 import { MEMORY_CAPTION, type MemoryCourse, memoryFigure } from '../figures/memory.ts';
 import type { ResultRow } from '../store/result.ts';
@@ -28,25 +29,54 @@ const MAX_POLICIES = 8;
  * means over all seeds; time series and distributions show the first seed.
  */
 export async function policyFigures(rows: readonly ResultRow[]): Promise<Figure[]> {
-  const groups = groupsOf(firstSetting(rows)).slice(0, MAX_POLICIES);
+  const groups = picturedGroups(rows);
   const runs: RunColumns[] = [];
   for (const { policy, rows: seeds } of groups)
-    if (seeds[0]!.folder !== '') runs.push(await loadRun(seeds[0]!.folder, policy));
+    if (seeds[0]!.folder !== '') {
+      const run = await loadRun(seeds[0]!.folder, policy);
+      runs.push({ ...run, seeds: seeds.map(({ summary }) => summary) });
+    }
   const [first] = groups;
   if (first === undefined || runs.length === 0) return [];
   const means = runs.map((run, i) => ({ ...run, summary: meanSummary(groups[i]!) }));
+  const isBounded = groups.every((group) =>
+    group.rows.every((row) => hasLowerBound(row.summary, row.config)),
+  );
   const seeds = first.rows.length;
   const where = [`trace ${first.trace}`, `cluster ${first.cluster}`, first.options];
   const place = where.filter(Boolean).join(', ');
   const ofFirstSeed = `Seed ${first.rows[0]!.seed}, ${place}.`;
   const ofAllSeeds = seeds > 1 ? `Means over ${seeds} seeds, ${place}.` : ofFirstSeed;
+  // An exported figure has no caption, so it says itself which seeds it shows.
+  const footnote = (text: string): string | undefined => (seeds > 1 ? text : undefined);
+  const seed = `seed ${first.rows[0]!.seed}`;
+  const allSeeds = withNote(ofAllSeeds, footnote(`Means of ${seeds} seeds, with 95 % intervals`));
+  const oneSeed = withNote(ofFirstSeed, footnote(`Only ${seed} of ${seeds}`));
+  const bothSeeds = withNote(
+    ofFirstSeed,
+    footnote(`Curves: ${seed}. Dots: means of ${seeds} seeds, with 95 % intervals`),
+  );
+  const withTimeline = runs.filter((run) => run.timeline.timeMs.length > 1);
+  const withCells = runs.filter((run) => run.delaysMs.length > 0);
+  const money = first.rows[0]!.config.fixed ? costFigure : moneyFigure;
+  const of = (
+    shown: readonly RunColumns[],
+    ...figures: ((all: readonly RunColumns[]) => Figure)[]
+  ) => (shown.length > 0 ? figures.map((figure) => figure(shown)) : []);
   const summed = means.filter((run) => Object.keys(run.summary).length > 0);
   return [
-    ...(summed.length > 0 ? [overviewFigure(summed)].map(withNote(ofAllSeeds)) : []),
-    ...(await memoryFigures(groups)).map(withNote(ofFirstSeed)),
-    ...courseFigures(runs, first.rows[0]!.config.fixed).map(withNote(ofFirstSeed)),
-    ...(summed.length > 0 ? [stepsFigure(summed)].map(withNote(ofAllSeeds)) : []),
+    ...of(summed, (all) => overviewFigure(all, isBounded)).map(allSeeds),
+    ...(await memoryFigures(groups)).map(oneSeed),
+    ...of(withTimeline, gpusFigure, (all) => gpuHoursFigure(all, isBounded)).map(oneSeed),
+    ...of(withCells, delayFigure, completionFigure).map(bothSeeds),
+    ...of(withTimeline, subscriptionFigure, money).map(oneSeed),
+    ...of(summed, stepsFigure).map(allSeeds),
   ];
+}
+
+/** The runs that a report's figures show: those of its first trace, cluster and options. */
+export function picturedGroups(rows: readonly ResultRow[]): Group[] {
+  return groupsOf(firstSetting(rows)).slice(0, MAX_POLICIES);
 }
 
 /** The picture of GPU memory for the runs that share GPUs, if there are any. */
@@ -71,21 +101,13 @@ export function lossText(summary: ResultRow['summary']): string {
   return Number.isFinite(minutes) ? `${minutesText(minutes)} minutes lost per user, ${errors}` : '';
 }
 
-function withNote(note: string): (figure: Figure) => Figure {
-  return (figure) => ({ ...figure, caption: `${figure.caption} ${note}` });
-}
-
-/** Builds the time series and CDF figures. Runs without the needed CSV report are left out. */
-function courseFigures(runs: readonly RunColumns[], isFixed: boolean): Figure[] {
-  const withTimeline = runs.filter((run) => run.timeline.timeMs.length > 1);
-  const withCells = runs.filter((run) => run.delaysMs.length > 0);
-  return [
-    ...(withTimeline.length > 0 ? [gpusFigure(withTimeline), gpuHoursFigure(withTimeline)] : []),
-    ...(withCells.length > 0 ? [delayFigure(withCells), completionFigure(withCells)] : []),
-    ...(withTimeline.length > 0
-      ? [subscriptionFigure(withTimeline), (isFixed ? costFigure : moneyFigure)(withTimeline)]
-      : []),
-  ];
+function withNote(note: string, footnote: string | undefined): (figure: Figure) => Figure {
+  return (figure) => ({
+    ...figure,
+    caption: `${figure.caption} ${note}`,
+    draw: (styles) =>
+      figure.draw(styles).map((svg) => (footnote ? withFootnote(svg, footnote) : svg)),
+  });
 }
 
 /** The results whose parameters differ from those of the first result only in policy and seed. */

@@ -1,11 +1,14 @@
 import { minutesText } from '../../sim/record/measures.ts';
 import { distinctForm, durationLabel, shortNumber } from '../figures/index.ts';
-import type { Verdict } from './verdict.ts';
+import type { ComparedField, Verdict } from './verdict.ts';
 
 /**
  * With more policies than this, the report's opening sentences name only the best or worst ones.
  */
 const MAX_NAMED = 5;
+
+const ONE_SEED =
+  'One seed gives no interval, so a difference may be chance. Add --seeds 5 --resample to find out.';
 
 /** The plain-language summary at the top of a report. */
 export interface Sentences {
@@ -18,14 +21,24 @@ export interface Sentences {
 /**
  * Summarizes a policy comparison in sentences: the largest difference, GPU-hours against the
  * baseline policy, then delays. A policy that ran with several traces, clusters or option sets is
- * reported as a range.
+ * reported as a range. A difference whose interval includes zero is called a tie.
  */
 export function inWords(verdicts: readonly Verdict[]): Sentences {
   const baseline = verdicts[0]?.baseline;
   const mine = verdicts.filter((verdict) => verdict.baseline === baseline);
   const others = mine.filter(({ policy }) => policy !== baseline);
   const comparable = others.filter(({ isSameWork }) => isSameWork);
-  const saved = rangesOf(comparable, ({ savedShare }) => savedShare);
+  const hoursTie = ({ ties }: Verdict): boolean => ties?.gpuHours?.includes(baseline!) === true;
+  const differing = new Set(
+    comparable.filter((each) => !hoursTie(each)).map(({ policy }) => policy),
+  );
+  const saved = rangesOf(
+    comparable.filter(({ policy }) => differing.has(policy)),
+    (each) => (hoursTie(each) ? 0 : each.savedShare),
+  );
+  const tied = new Set(
+    comparable.map(({ policy }) => policy).filter((name) => !differing.has(name)),
+  );
   const unlike = new Set(others.map(({ policy }) => policy));
   for (const { policy } of comparable) unlike.delete(policy);
   const delays = rangesOf(mine, ({ medianDelayMs }) => medianDelayMs);
@@ -35,9 +48,11 @@ export function inWords(verdicts: readonly Verdict[]): Sentences {
     ...(againstCulling(mine) ?? largestDifference(mine)),
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
     ...(saved.length > 0 ? [savedSentence(saved, baseline!)] : []),
-    ...(delays.length > 0 ? [delaySentence(delays)] : []),
+    ...(tied.size > 0 ? [`In GPU-hours, ${baseline} ties with ${joined([...tied])}.`] : []),
+    ...(delays.length > 0 ? [delaySentence(delays) + delayTies(mine)] : []),
   ];
   const caveats = [
+    ...(others.length > 0 && mine[0]!.seeds === 1 ? [ONE_SEED] : []),
     ...about(unlike, `did not do the same work as ${baseline}: do not compare GPU-hours.`),
     ...about(
       seers,
@@ -50,22 +65,96 @@ export function inWords(verdicts: readonly Verdict[]): Sentences {
 /** A smaller difference in the minutes waited per user and day does not lead a report. */
 const NOTICED_MINUTES = 5;
 
+const MINUTES_A_DAY = 1_440;
+
+/** Whether two policies cannot be told apart in a field. */
+function ties(own: Verdict, other: Verdict, field: ComparedField): boolean {
+  return own.ties?.[field]?.includes(other.policy) === true;
+}
+
+/** The policy with the least value, among those of `setting` that did the baseline's work. */
+function bestOf(all: readonly Verdict[], setting: string, of: (each: Verdict) => number): Verdict {
+  return all
+    .filter((each) => each.setting === setting && each.isSameWork)
+    .reduce((a, b) => (of(b) < of(a) ? b : a));
+}
+
+/** A further sentence that names the best policy in a field, if it is none of the `named` ones. */
+function bestBeside(
+  all: readonly Verdict[],
+  named: readonly Verdict[],
+  field: ComparedField,
+  form: Form,
+): string {
+  const of = (each: Verdict): number => each[field] ?? Number.NaN;
+  const better = named.reduce((a, b) => (of(b) < of(a) ? b : a));
+  const best = bestOf(all, better.setting, of);
+  if (!(of(best) < of(better))) return '';
+  return ties(best, better, field)
+    ? ` ${best.policy} ties with ${better.policy}.`
+    : ` ${best.policy} did best, with ${form(of(best))}.`;
+}
+
 /**
- * Returns a sentence if users of the baseline and of the next policy wait noticeably differently.
+ * Returns a sentence on the minutes lost, if the means differ noticeably. It compares the best
+ * policy with the baseline or, if the baseline is best, with the next policy.
  */
-function dailyWaits([base, own]: readonly Verdict[]): string[] {
-  if (base === undefined || own?.setting !== base.setting) return [];
+function dailyWaits(verdicts: readonly Verdict[]): string[] {
+  const [base, next] = verdicts;
+  if (base === undefined || next?.setting !== base.setting) return [];
   // Runs of earlier versions have only the minutes waited.
-  const [a = Number.NaN, b = Number.NaN] = [own, base].map(
-    (each) => each.dailyLostMinutes || each.dailyWaitMinutes,
-  );
-  if (!(Math.abs(a - b) >= NOTICED_MINUTES)) return [];
-  const [worst, baseWorst] = [own, base].map((each) =>
-    minutesText(each.worstUserDailyLostMinutes || each.worstUserDailyWaitMinutes!),
-  );
+  const lost = (each: Verdict): number =>
+    each.dailyLostMinutes || (each.dailyWaitMinutes ?? Number.NaN);
+  const worst = (each: Verdict): string =>
+    minutesText(each.worstUserDailyLostMinutes || each.worstUserDailyWaitMinutes!);
+  const best = bestOf(verdicts, base.setting, lost);
+  const isBestAhead = lost(base) - lost(best) >= NOTICED_MINUTES;
+  const own = isBestAhead ? best : next;
+  if (!(Math.abs(lost(own) - lost(base)) >= NOTICED_MINUTES)) return [];
+  const where = base.setting && ` (${base.setting})`;
+  const [ownMinutes, baseMinutes] = [own, base].map((each) => minutesText(lost(each)));
+  const tiedWithBest = best.ties?.dailyLostMinutes ?? [];
+  if (ties(own, base, 'dailyLostMinutes')) {
+    const isBestInTie = tiedWithBest.includes(own === best ? base.policy : own.policy);
+    const rivals = isBestInTie ? tiedWithBest : [own.policy];
+    const first = isBestInTie ? best : base;
+    const rest = isBestInTie
+      ? ''
+      : bestBeside(verdicts, [own, base], 'dailyLostMinutes', inMinutes);
+    return [
+      `In the time that users lose, ${first.policy} ties with ${joined(rivals)}${where}: over ${base.seeds} seeds, the differences between their means may be chance.${rest}`,
+    ];
+  }
+  // Cells of one user can wait side by side and for days, so their waits can exceed a day.
+  const isSummed = Math.max(lost(own), lost(base)) > MINUTES_A_DAY;
+  const loss = isSummed
+    ? `the cells that a user submitted in a day lost ${ownMinutes} minutes in all`
+    : `a user lost ${ownMinutes} minutes a day`;
+  const [ownWorst, baseWorst] = ties(own, base, 'worstUserDailyLostMinutes')
+    ? ['', '']
+    : [` and the worst-off user ${worst(own)}`, ` and ${worst(base)}`];
+  const rest =
+    own === best && tiedWithBest.length > 0
+      ? ` ${own.policy} ties with ${joined(tiedWithBest)}.`
+      : bestBeside(verdicts, [own, base], 'dailyLostMinutes', inMinutes);
   return [
-    `Under ${own.policy}, a user lost ${minutesText(a)} minutes a day and the worst-off user ${worst}, against ${minutesText(b)} and ${baseWorst} under ${base.policy}${own.setting && ` (${own.setting})`}.`,
+    `Under ${own.policy}, ${loss}${ownWorst}, against ${baseMinutes}${baseWorst} under ${base.policy}${where}.${rest}`,
   ];
+}
+
+function inMinutes(minutes: number): string {
+  return `${minutesText(minutes)} minutes`;
+}
+
+/** Names the policies whose median delay ties with the baseline's in every setting. */
+function delayTies(verdicts: readonly Verdict[]): string {
+  const { baseline } = verdicts[0]!;
+  const tied = [...new Set(verdicts.map(({ policy }) => policy))].filter((policy) =>
+    verdicts.every(
+      (each) => each.policy !== policy || each.ties?.medianDelayMs?.includes(baseline),
+    ),
+  );
+  return tied.length === 0 ? '' : ` In that, ${baseline} ties with ${joined(tied)}.`;
 }
 
 function about(policies: ReadonlySet<string>, predicate: string): string[] {
@@ -86,6 +175,7 @@ const TIMES = [
 const NOTICED_MS = 10_000;
 
 interface Gap {
+  readonly field: (typeof TIMES)[number][0];
   /**
    * How much two policies differ in a delay or completion time, as the logarithm of the ratio of
    * their times; negative if the first policy is faster.
@@ -101,14 +191,16 @@ interface Gap {
  */
 function timeGap(own: Verdict, other: Verdict): Gap | undefined {
   let largest: Gap | undefined;
-  let toBeat = Math.abs(Math.log(own.gpuHours / other.gpuHours)) || 0;
+  let toBeat = ties(own, other, 'gpuHours')
+    ? 0
+    : Math.abs(Math.log(own.gpuHours / other.gpuHours)) || 0;
   for (const [name, words] of TIMES) {
     const [a, b] = [own[name] ?? Number.NaN, other[name] ?? Number.NaN];
     const size = Math.log((a + NOTICED_MS) / (b + NOTICED_MS));
-    if (!(Math.abs(size) > toBeat)) continue;
+    if (!(Math.abs(size) > toBeat) || ties(own, other, name)) continue;
     toBeat = Math.abs(size);
     const time = timeForm([a, b]);
-    largest = { size, text: `${words} ${time(a)}, against ${time(b)}` };
+    largest = { field: name, size, text: `${words} ${time(a)}, against ${time(b)}` };
   }
   return largest;
 }
@@ -120,7 +212,9 @@ function timeGap(own: Verdict, other: Verdict): Gap | undefined {
  */
 function largestDifference(verdicts: readonly Verdict[]): string[] {
   const others = verdicts.filter(({ policy, baseline }) => policy !== baseline);
-  const savings = others.map(({ savedShare }) => Math.abs(Math.log(1 - savedShare)) || 0);
+  const savings = others
+    .filter(({ ties: tied, baseline }) => !tied?.gpuHours?.includes(baseline))
+    .map(({ savedShare }) => Math.abs(Math.log(1 - savedShare)) || 0);
   let toBeat = Math.max(0, ...savings);
   let sentences: string[] = [];
   for (const own of others) {
@@ -130,7 +224,10 @@ function largestDifference(verdicts: readonly Verdict[]): string[] {
     if (gap === undefined || Math.abs(gap.size) <= toBeat) continue;
     if (gap.size > 0 && policy !== others[0]!.policy) continue;
     toBeat = Math.abs(gap.size);
-    sentences = [`Under ${policy}, ${gap.text} under ${baseline}${setting && ` (${setting})`}.`];
+    const best = bestBeside(verdicts, [own, base!], gap.field, (ms) => durationLabel(ms / 1000, 3));
+    sentences = [
+      `Under ${policy}, ${gap.text} under ${baseline}${setting && ` (${setting})`}.${best}`,
+    ];
   }
   return sentences;
 }
@@ -153,10 +250,14 @@ function againstCulling(verdicts: readonly Verdict[]): string[] | undefined {
     return [...largestDifference(verdicts), `Under ${culling.policy}, ${lost}.`];
   const saved = 1 - other.gpuHours / culling.gpuHours;
   const range = { policy: other.policy, low: saved, high: saved };
-  const than = hoursAgainst(range, percentForm([range]), culling.policy);
+  const hours = ties(other, culling, 'gpuHours')
+    ? `ties in GPU-hours with ${culling.policy}`
+    : `needed ${hoursAgainst(range, percentForm([range]), culling.policy)}`;
   const gap = timeGap(other, culling);
   const delay = gap ? `; ${gap.text} under ${culling.policy}` : '';
-  return [`${other.policy} needed ${than}, under which ${lost}${delay}.`];
+  const form = (gpuHours: number): string => `${shortNumber(gpuHours)} GPU-hours`;
+  const best = bestBeside(verdicts, [other, culling], 'gpuHours', form);
+  return [`${other.policy} ${hours}, under which ${lost}${delay}.${best}`];
 }
 
 type Form = (value: number) => string;
@@ -197,7 +298,7 @@ function rangesOf(verdicts: readonly Verdict[], of: (verdict: Verdict) => number
 function savedSentence(saved: readonly Range[], baseline: string): string {
   if (saved.length > MAX_NAMED) {
     const max = saved.reduce((a, b) => (b.high > a.high ? b : a));
-    if (isTie(max, percentForm([max])))
+    if (roundsToZero(max, percentForm([max])))
       return `No policy needed fewer GPU-hours than ${baseline} for the same work.`;
     return `${max.policy} needed the fewest GPU-hours: ${fewer(max, percentForm([max]))} than ${baseline} for the same work.`;
   }
@@ -205,17 +306,17 @@ function savedSentence(saved: readonly Range[], baseline: string): string {
   const percent = percentForm(saved);
   const start = `${first!.policy} needed ${hoursAgainst(first!, percent, baseline)} for the same work`;
   const amount = (each: Range): string =>
-    isTie(each, percent) ? `as many as ${baseline}` : fewer(each, percent);
+    roundsToZero(each, percent) ? `as many as ${baseline}` : fewer(each, percent);
   return `${joined([start, ...rest.map((each) => `${each.policy} ${amount(each)}`)])}.`;
 }
 
 /** True if the whole range of savings rounds to 0 %. */
-function isTie({ low, high }: Range, percent: Form): boolean {
+function roundsToZero({ low, high }: Range, percent: Form): boolean {
   return percent(low) === '0' && percent(high) === '0';
 }
 
 function hoursAgainst(saved: Range, percent: Form, other: string): string {
-  return isTie(saved, percent)
+  return roundsToZero(saved, percent)
     ? `as many GPU-hours as ${other}`
     : `${fewer(saved, percent)} GPU-hours than ${other}`;
 }

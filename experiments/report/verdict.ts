@@ -1,4 +1,17 @@
-import { type Comparison, measured } from './comparison.ts';
+import { isTie, pairedInterval } from '../statistics.ts';
+import { type ComparedPolicy, type Comparison, measured } from './comparison.ts';
+
+/** The fields of a verdict in which sentences compare policies, with their measures. */
+const COMPARED = {
+  gpuHours: 'paid_gpu_hours',
+  medianDelayMs: 'delay_p50_ms',
+  p99DelayMs: 'delay_p99_ms',
+  meanTctMs: 'tct_mean_ms',
+  dailyLostMinutes: 'daily_lost_minutes',
+  worstUserDailyLostMinutes: 'worst_user_daily_lost_minutes',
+} as const;
+
+export type ComparedField = keyof typeof COMPARED;
 
 /**
  * A policy's headline results, for sentences such as "notebookos needed 58 % fewer GPU-hours than
@@ -37,6 +50,13 @@ export interface Verdict {
   readonly knowsFuture?: boolean;
   /** how often a user returned to find that the idle kernel was stopped and its variables lost */
   readonly stateLosses?: number;
+  /** absent in older reports */
+  readonly seeds?: number;
+  /**
+   * For each field, the policies from which this one cannot be told apart: the 95 % interval of
+   * their difference includes zero. Absent in older reports.
+   */
+  readonly ties?: Readonly<Partial<Record<ComparedField, readonly string[]>>>;
   /** sentences for the report about cells that this policy finished late or not at all */
   readonly remarks: readonly string[];
 }
@@ -46,7 +66,7 @@ export interface Verdict {
  */
 export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
   return comparisons.flatMap((comparison) => {
-    const { baseline, policies } = comparison;
+    const { baseline, policies, seeds } = comparison;
     const setting = settingOf(comparison, comparisons);
     return policies.map((compared) => ({
       policy: compared.policy,
@@ -66,9 +86,22 @@ export function verdictsOf(comparisons: readonly Comparison[]): Verdict[] {
       worstUserDailyLostMinutes: measured(compared, 'worst_user_daily_lost_minutes').value.mean,
       knowsFuture: measured(compared, 'knows_future').max > 0,
       stateLosses: measured(compared, 'state_losses').value.mean,
+      seeds,
+      ties: tiesOf(compared, policies),
       remarks: compared.remarks,
     }));
   });
+}
+
+function tiesOf(own: ComparedPolicy, all: readonly ComparedPolicy[]): NonNullable<Verdict['ties']> {
+  const others = all.filter((other) => other !== own);
+  const tied = (name: string): string[] =>
+    others
+      .filter((other) =>
+        isTie(pairedInterval(measured(own, name).bySeed, measured(other, name).bySeed)),
+      )
+      .map(({ policy }) => policy);
+  return Object.fromEntries(Object.entries(COMPARED).map(([field, name]) => [field, tied(name)]));
 }
 
 type Setting = Pick<Comparison, 'trace' | 'cluster' | 'options'>;

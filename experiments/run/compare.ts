@@ -105,15 +105,15 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     takesOnly: false,
     conclude: (rows: readonly ResultRow[]) => conclude(rows, options.caveat),
   };
-  const warnings = new Set<string>();
+  const told = new Set<string>();
   const warn = (warning: string): void => {
-    if (!warnings.has(warning)) options.onWarning?.(warning);
-    warnings.add(warning);
+    if (!told.has(warning)) options.onWarning?.(warning);
+    told.add(warning);
   };
   // With `resample`, name the seed in a warning: each seed has its own workload and its own
   // warnings.
-  const warnOfRun = (policy: string, seed: number, text: string): void =>
-    warn(`${policy}${options.resample ? `, seed ${seed}` : ''}: ${text}`);
+  const warningOf = (policy: string, seed: number, text: string): string =>
+    `${policy}${options.resample ? `, seed ${seed}` : ''}: ${text}`;
   const { rows, files } = await runExperiment(study, {
     out,
     replace,
@@ -121,12 +121,14 @@ export async function compare(options: CompareOptions): Promise<ComparedPolicies
     jobs,
     signal,
     onProgress,
-    onWarning: (run, text) => warnOfRun(run.policyLabel, run.seed, text),
+    onWarning: (run, text) => warn(warningOf(run.policyLabel, run.seed, text)),
   });
-  // Report the stored warnings too: runs reused from `out` were not simulated, so they emitted
-  // none.
-  for (const row of rows)
-    for (const text of row.warnings) warnOfRun(row.policy.label, row.seed, text);
+  // The stored warnings have the same order with any number of workers. They also cover the runs
+  // that were reused from `out`, which emitted none.
+  const warnings = new Set(
+    rows.flatMap((row) => row.warnings.map((text) => warningOf(row.policy.label, row.seed, text))),
+  );
+  for (const warning of warnings) warn(warning);
   const floor = hostFloorWarning(rows);
   // The warning `floor` says that the cluster's minimum size determined the GPU-hours. Keep it out
   // of the returned `warnings`, because scripts take any entry there to mean unfinished work.

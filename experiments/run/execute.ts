@@ -45,7 +45,9 @@ export async function performRun({ run, folder }: RunOrder, news: RunNews): Prom
     },
     ...news,
   });
-  return { summary, notes: byShare([...read, ...notes]).map(noteText), warnings, timings };
+  const all = byShare([...read, ...notes]);
+  const noteFacts = all.map(({ code, share }) => ({ code, ...(share !== undefined && { share }) }));
+  return { summary, notes: all.map(noteText), noteFacts, warnings, timings };
 }
 
 async function policyOf(policy: string | Policy): Promise<Policy> {

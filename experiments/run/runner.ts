@@ -127,9 +127,10 @@ export async function runExperiment(
 }
 
 function rowOf({ run, ...point }: PlannedPoint, store: ResultStore): ResultRow {
-  const { summary, notes, warnings, timings } = store.read(run.key);
+  const { summary, notes, noteFacts, warnings, timings } = store.read(run.key);
+  const outcome = { summary, notes, noteFacts, warnings, timings };
   const { key, config } = run;
-  return { ...point, key, config, summary, notes, warnings, timings, folder: store.folder(key) };
+  return { ...point, key, config, ...outcome, folder: store.folder(key) };
 }
 
 async function perform(

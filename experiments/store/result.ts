@@ -7,21 +7,18 @@ export interface RunOutcome {
   readonly summary: Summary;
   /** warnings from importing the trace, and about cells dropped or shrunk to fit the hosts */
   readonly notes: readonly string[];
+  /** the code of each of `notes`, and its share of the GPU-hours; absent up to release 0.8.0 */
+  readonly noteFacts?: readonly { readonly code: string; readonly share?: number }[] | undefined;
   readonly warnings: readonly string[];
   /** how long the simulator itself took; not reproducible, so never part of the result tables */
   readonly timings: Readonly<Record<string, number>>;
 }
 
 /** The result of one run of an experiment, with its trace, policy, cluster, options and seed. */
-export interface ResultRow extends MatrixPoint {
+export interface ResultRow extends MatrixPoint, RunOutcome {
   readonly key: string;
   /** the run's configuration, with all defaults filled in */
   readonly config: Config;
-  readonly summary: Summary;
-  /** warnings from importing the trace, and about cells dropped or shrunk to fit the hosts */
-  readonly notes: readonly string[];
-  readonly warnings: readonly string[];
-  readonly timings: Readonly<Record<string, number>>;
   /** path of the folder with this run's CSV reports; '' if the experiment writes no files */
   readonly folder: string;
 }

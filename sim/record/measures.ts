@@ -1,4 +1,5 @@
 import { formatDuration } from '../../core/config/duration.ts';
+import type { PartialConfig } from '../../core/config/options.ts';
 import { type Unit, unitOf } from '../../core/record/columns.ts';
 import { percent } from '../../core/text.ts';
 import { shortNumber } from '../../traces/files/text-table.ts';
@@ -165,6 +166,20 @@ export const MEASURES: readonly Measure[] = [
 /** Whether the measure is revenue or margin, which mean nothing to a site that owns its servers. */
 export function isAboutSales(name: unknown): boolean {
   return name === 'revenue' || name === 'margin';
+}
+
+/** Whether the measure is the lower bound of GPU-hours, or derived from it. */
+export function isAboutBound(name: unknown): boolean {
+  return name === 'oracle_host_gpu_hours' || name === 'lower_bound_multiple';
+}
+
+/**
+ * Whether the lower bound holds for a run, so that it may be shown. It gives every cell whole GPUs
+ * at once, so a run can need less if it shares GPUs or delays cells.
+ */
+export function hasLowerBound(run: Summary, { gpuSharing = 'none' }: PartialConfig): boolean {
+  const bound = summaryValue(run, 'oracle_host_gpu_hours');
+  return gpuSharing === 'none' && paidGpuHours(run) >= bound * (1 - 1e-9);
 }
 
 /** Formats minutes of waiting, without the unit. */

@@ -4,13 +4,13 @@ import type { PartialConfig } from '../../core/config/options.ts';
 import { POLICIES } from '../../core/policies/index.ts';
 import { SETTINGS } from '../../experiments/builtin/frontier.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
-import { bootstrapBounds } from '../../experiments/statistics.ts';
 import { configFor } from '../../sim/policy-file.ts';
 import type { Summary } from '../../sim/record/summary.ts';
 import { simulate } from '../../sim/simulate.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
+import { bootstrapBounds } from './bootstrap.ts';
 
 /** `ahead` was tuned on the demo's seeds 11 to 34, and on one synthetic workload of 96 hours. */
 const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8];

@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import seedrandom from 'seedrandom';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
-import { bootstrapBounds } from '../../experiments/statistics.ts';
 import { TraceBuilder } from '../../traces/native/build.ts';
 import { cellOf } from '../../traces/native/copy.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -19,6 +18,7 @@ import {
 } from '../sim/fair-share-kit.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
+import { bootstrapBounds } from './bootstrap.ts';
 
 /** `fair` was tuned on the seeds 11 to 50. */
 const SEEDS = [7001, 7002, 7003, 7004, 7005, 7006, 7007, 7008];

@@ -9,7 +9,6 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { ComparedHeadline } from '../../experiments/fidelity/fidelity.ts';
-import { bootstrapBounds } from '../../experiments/statistics.ts';
 import { shownInUnit, shownValue } from '../../sim/record/measures.ts';
 import { textTable } from '../../traces/files/text-table.ts';
 import { quantileSorted, sortedCopy } from '../../traces/native/quantiles.ts';
@@ -21,6 +20,7 @@ import {
   GPUS_PER_HOST as TESTED,
   withLiveRun,
 } from '../live/replay/live-run.ts';
+import { bootstrapBounds } from './bootstrap.ts';
 
 const GPUS_PER_HOST: typeof TESTED = { ...TESTED, ahead: TESTED['notebookos']! };
 const USERS = 10;

@@ -7,7 +7,7 @@ import { GPUS_PER_HOST, HOSTS } from '../../experiments/builtin/workloads.ts';
 import { fewest } from '../../experiments/capacity/plan.ts';
 import { buildTrace } from '../../experiments/matrix/trace-source.ts';
 import { simulate } from '../../experiments/run/simulate.ts';
-import { bootstrapBounds, bootstrapInterval } from '../../experiments/statistics.ts';
+import { rangeOf, tInterval } from '../../experiments/statistics.ts';
 import { modelsOf, SCENARIOS } from '../../sim/scenarios.ts';
 import { oracleOf, oraclePeakGpuMillis } from '../../traces/inspect/oracle.ts';
 import { quantileSorted } from '../../traces/native/quantiles.ts';
@@ -15,6 +15,7 @@ import type { Trace } from '../../traces/native/trace.ts';
 import { HOUR_MS, play } from '../sim/fair-share-kit.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import { type BenchResult, intervalText } from './bench.ts';
+import { bootstrapBounds } from './bootstrap.ts';
 import { CLUSTER, measured, openNotebooks } from './fair.bench.ts';
 
 /** The policies were tuned on the seeds 11 to 50. Never tune on these. */
@@ -39,7 +40,7 @@ class Samples {
   }
 
   result(name: string, unit: string, target?: number): BenchResult {
-    const { mean, ...bounds } = bootstrapInterval(this.of(name));
+    const { mean, ...bounds } = tInterval(this.of(name), rangeOf(name));
     const result = { name, value: mean, unit, less: true, note: intervalText(bounds) };
     return target === undefined ? result : { ...result, target };
   }

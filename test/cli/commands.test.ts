@@ -184,7 +184,10 @@ test('compare shows policies side by side, with intervals over seeds', () =>
     assert.match(await works(why, dir), 'policy lcp');
     const many = await works([...words, '--seeds', '3', '--resample'], dir);
     assert.match(many, 'difference to reservation');
-    assert.match(many, 'Means over 3 seeds with 95 % intervals. Each seed draws its own sessions');
+    assert.match(
+      many,
+      "Means over 3 seeds with Student's 95 % intervals. Each seed draws its own sessions",
+    );
     assert.match(await works(['report', 'cmp'], dir), 'report.html');
   }));
 

@@ -1,5 +1,6 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { notesOfSeeds } from '../../experiments/report/seed-notes.ts';
 import { inWords } from '../../experiments/report/sentences.ts';
 import type { Verdict } from '../../experiments/report/verdict.ts';
 
@@ -102,6 +103,60 @@ test('a tie is not told as a saving of 0 %', () => {
   assert.match(first(tied, culling), 'a needed as many GPU-hours as culling,');
   const many = [...'abcdef'].map((name) => verdict(name, 0, 3));
   assert.match(first(...many), 'No policy needed fewer GPU-hours than reservation');
+});
+
+/** A verdict over five seeds, whose minutes lost cannot be told from those of the policies `tied`. */
+function losing(policy: string, minutes: number, tied: string[] = []): Verdict {
+  const lost = { dailyLostMinutes: minutes, worstUserDailyLostMinutes: 2 * minutes };
+  return { ...verdict(policy, 0, 3), ...lost, seeds: 5, ties: { dailyLostMinutes: tied } };
+}
+
+test('inWords opens with a tie if the interval includes zero, and names the best policy', () => {
+  const [first] = allSentences([
+    losing('reservation', 145, ['a', 'b']),
+    losing('a', 135, ['reservation', 'b']),
+    losing('b', 105, ['reservation', 'a']),
+  ]);
+  assert.match(first!, 'b ties with reservation and a: over 5 seeds');
+  assert.not.match(first!, /against|1[0-4]5/);
+});
+
+test('inWords opens with the best policy, wherever it is listed', () => {
+  const first = (...verdicts: Verdict[]): string => allSentences(verdicts)[0]!;
+  assert.is(
+    first(losing('reservation', 145, ['a']), losing('a', 135, ['reservation']), losing('b', 15)),
+    'Under b, a user lost 15 minutes a day and the worst-off user 30, against 145 and 290 under reservation.',
+  );
+  const close = [losing('a', 16, ['b']), losing('b', 15, ['a'])];
+  assert.match(first(losing('reservation', 145), ...close), /^Under b, .* b ties with a\.$/);
+  const worse = [losing('reservation', 14), losing('a', 135), losing('b', 12)];
+  assert.match(first(...worse), /^Under a, .* b did best, with 12 minutes\.$/);
+  assert.match(first(losing('reservation', 14_528), losing('a', 2_000)), '2000 minutes in all');
+});
+
+test('inWords states no saving and no delay whose interval includes zero', () => {
+  const ties = { gpuHours: ['reservation'], p99DelayMs: ['reservation'] };
+  const own = { ...verdict('a', 0.022, 3), p99DelayMs: 26_000, ties };
+  const sentences = allSentences([{ ...BASE, p99DelayMs: 7_200_000 }, own]);
+  assert.is(sentences[0], 'In GPU-hours, reservation ties with a.');
+  assert.not.match(sentences.join(' '), /fewer|26 s/);
+});
+
+test('inWords warns that one seed has no interval', () => {
+  const { caveats } = inWords([{ ...BASE, seeds: 1 }, verdict('a', 0.5, 3)]);
+  assert.match(caveats.join(), 'One seed gives no interval');
+});
+
+test('notesOfSeeds quotes the worst seed, and counts those without the note', () => {
+  const runs = [0.075, 0, 0.4, 0.125].map((share, at) => ({
+    seed: at + 1,
+    notes: [...(share ? [`dropped ${100 * share} %`] : []), 'times are UTC'],
+    noteFacts: [...(share ? [{ code: 'dropped', share }] : []), { code: 'times' }],
+  }));
+  assert.equal(notesOfSeeds(runs), [
+    'dropped 40 %. That is seed 3, the worst of 4; the mean is 15 %, and the least 0 %',
+    'times are UTC',
+  ]);
 });
 
 test.run();

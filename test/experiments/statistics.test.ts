@@ -1,24 +1,17 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import {
-  bootstrapInterval,
-  studentQuantile,
+  isTie,
+  pairedInterval,
+  rangeOf,
   thinCdf,
   tInterval,
 } from '../../experiments/statistics.ts';
+import { streamOf } from '../../traces/draws.ts';
 
 function near(actual: number, expected: number, tolerance: number, what: string): void {
   assert.ok(Math.abs(actual - expected) <= tolerance, `${what}: ${actual} instead of ${expected}`);
 }
-
-test("Student's quantiles equal the printed tables", () => {
-  near(studentQuantile(0.975, 1), 12.7062, 1e-4, 't(1)');
-  near(studentQuantile(0.975, 4), 2.7764, 1e-4, 't(4)');
-  near(studentQuantile(0.95, 19), 1.7291, 1e-4, 't(19)');
-  near(studentQuantile(0.995, 30), 2.75, 1e-4, 't(30)');
-  near(studentQuantile(0.025, 10), -2.2281, 1e-4, 'left tail');
-  near(studentQuantile(0.975, 1e6), 1.96, 1e-3, 'normal limit');
-});
 
 test('a t interval is the textbook one', () => {
   // mean 3, s = 1.5811, t(4) = 2.7764: half width 1.9632
@@ -31,34 +24,54 @@ test('a t interval is the textbook one', () => {
 test('one value has no interval, none has no mean', () => {
   assert.ok(Number.isNaN(tInterval([4]).low));
   assert.is(tInterval([4]).mean, 4);
-  assert.ok(Number.isNaN(bootstrapInterval([]).mean));
+  assert.ok(Number.isNaN(tInterval([]).mean));
 });
 
-test('the bootstrap repeats with its seed and agrees with t on even data', () => {
-  const values = Array.from({ length: 60 }, (_, i) => (i * 37) % 60);
-  const one = bootstrapInterval(values, { seed: 5 });
-  assert.equal(one, bootstrapInterval(values, { seed: 5 }));
-  assert.not.equal(one, bootstrapInterval(values, { seed: 6 }));
-  const t = tInterval(values);
-  near(one.low, t.low, 0.5, 'low');
-  near(one.high, t.high, 0.5, 'high');
+test('tInterval ends where its measure cannot go, and skips runs without a value', () => {
+  assert.is(tInterval([0, 1, 9], rangeOf('daily_lost_minutes')).low, 0);
+  const { low, high } = tInterval([0.1, 0.9], rangeOf('immediate_share'));
+  assert.equal([low, high], [0, 1]);
+  const saved = tInterval([0.1, 0.9], rangeOf('saved_share'));
+  assert.ok(saved.low < -4 && saved.high === 1);
+  assert.equal(tInterval([1, Number.NaN, 3]), tInterval([1, 3]));
 });
 
-test('an interval covers the mean about as often as it says', () => {
-  let covered = 0;
-  for (let trial = 0; trial < 300; trial++) {
-    // Sums of the digits of a linear congruential sequence: near enough to normal, mean 6.
-    let x = trial * 7919 + 1;
-    const sample = Array.from({ length: 20 }, () => {
-      let sum = 0;
-      for (let k = 0; k < 12; k++) sum += (x = (x * 16807) % 2147483647) / 2147483647;
-      return sum;
+test('pairedInterval sees a small difference between policies whose seeds vary much', () => {
+  assert.not.ok(isTie(pairedInterval([11, 52.1, 91.9], [10, 51, 91])));
+  assert.ok(isTie(pairedInterval([11, 52.1, 91.9], [91, 10, 51])));
+  assert.not.ok(isTie(pairedInterval([1], [2])), 'one seed has no interval');
+});
+
+const TRIALS = 4_000;
+const uniform = streamOf(1, 'coverage');
+const normal = (): number =>
+  Math.sqrt(-2 * Math.log(1 - uniform())) * Math.cos(2 * Math.PI * uniform());
+
+/**
+ * Each distribution with its true mean, and the least coverage that the manual states. Student's
+ * interval is exact for normal values, and too narrow for skewed ones.
+ */
+const DISTRIBUTIONS: Record<string, [draw: () => number, mean: number, least: number]> = {
+  normal: [() => 10 + normal(), 10, 0.94],
+  exponential: [() => -Math.log(1 - uniform()), 1, 0.87],
+  lognormal: [() => Math.exp(normal()), Math.exp(0.5), 0.8],
+};
+
+for (const [name, [draw, mean, least]] of Object.entries(DISTRIBUTIONS))
+  for (const seeds of [2, 3, 5, 15])
+    test(`intervals of ${seeds} ${name} values cover the true mean and difference`, () => {
+      let [means, differences] = [0, 0];
+      for (let trial = 0; trial < TRIALS; trial++) {
+        const own = Array.from({ length: seeds }, draw);
+        const { low, high } = tInterval(own, rangeOf('daily_lost_minutes'));
+        if (low <= mean && mean <= high) means++;
+        if (isTie(pairedInterval(own, own.map(draw)))) differences++;
+      }
+      const found = `${means / TRIALS} of the means, ${differences / TRIALS} of the differences`;
+      console.log(`${seeds} ${name} values: ${found}`);
+      assert.ok(means >= least * TRIALS && means <= 0.96 * TRIALS, found);
+      assert.ok(differences >= 0.94 * TRIALS && differences <= 0.985 * TRIALS, found);
     });
-    const { low, high } = tInterval(sample);
-    if (low <= 6 && 6 <= high) covered++;
-  }
-  assert.ok(covered > 270 && covered < 300, `${covered} of 300 cover the mean`);
-});
 
 test('a thinned distribution keeps its ends, its order and its values', () => {
   const sorted = Float64Array.from({ length: 10_000 }, (_, i) => i);

@@ -14,7 +14,7 @@ import { serveView } from './serve.ts';
 
 /** `nbos view`: serves the dashboard for a finished run until Ctrl-C. */
 export async function viewRun(given: Arguments): Promise<void> {
-  const run = runIn(demandedText(given, 'run'));
+  const run = runIn(given, demandedText(given, 'run'));
   const folder = mkdtempSync(join(tmpdir(), 'nbos-view-'));
   try {
     const isLive = existsSync(join(run, JOURNAL_FILE));
@@ -39,9 +39,9 @@ export async function viewRun(given: Arguments): Promise<void> {
 }
 
 /**
- * Resolves the run to view: `folder` if it is a run folder, else the single run folder inside it.
+ * Resolves the run to view: `folder` if it is a run folder, else a run folder inside it.
  */
-function runIn(folder: string): string {
+function runIn(given: Arguments, folder: string): string {
   if (existsSync(join(folder, RUN_FILE)) || !existsSync(folder)) return folder;
   if (!statSync(folder).isDirectory())
     throw new NbosError(
@@ -49,16 +49,21 @@ function runIn(folder: string): string {
       `${folder} is a file; expected the folder of a run`,
       'To view a trace, first run it: nbos simulate --trace FILE --out FOLDER.',
     );
-  const place = existsSync(join(folder, 'runs')) ? join(folder, 'runs') : folder;
+  const place = ['runs', 'day'].map((name) => join(folder, name)).find(existsSync) ?? folder;
   const runs = readdirSync(place)
+    .sort()
     .map((name) => join(place, name))
     .filter((path) => existsSync(join(path, RUN_FILE)));
-  if (runs.length === 1) return runs[0]!;
-  throw new NbosError(
-    'run-incomplete',
-    `${folder} is not a finished run`,
-    runs.length === 0
-      ? 'Name a folder that simulate, compare or replay wrote.'
-      : `Name one of its runs: ${runs.join(', ')}.`,
-  );
+  // Most seeds of a comparison keep no cells.csv, and so have little to show.
+  const detailed = runs.filter((path) => existsSync(join(path, 'cells.csv')));
+  const [first, ...others] = detailed.length > 0 ? detailed : runs;
+  if (first === undefined)
+    throw new NbosError(
+      'run-incomplete',
+      `${folder} is not a finished run`,
+      'Name a folder that simulate, compare or replay wrote.',
+    );
+  if (others.length > 0)
+    printNote(given, `note: showing ${first}; others are ${others.join(', ')}`);
+  return first;
 }

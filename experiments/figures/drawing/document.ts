@@ -68,6 +68,17 @@ export function drawPanel(layout: PanelLayout): string {
   return wrapSvg(layout, bottom + MARGIN, parts.join('\n'));
 }
 
+/** Adds a line of small text below a panel that `drawPanel` has drawn. */
+export function withFootnote(svg: string, note: string): string {
+  const height = Number(/^<svg[^>]* height="([\d.]+)"/.exec(svg)![1]);
+  const line = text(MARGIN, height + 8, note, 'font-size="11"');
+  const size = (px: number): string => `width="${PANEL_WIDTH}" height="${px}"`;
+  return svg
+    .replaceAll(size(height), size(height + LINE))
+    .replace(/viewBox="[^"]*"/, `viewBox="0 0 ${PANEL_WIDTH} ${height + LINE}"`)
+    .replace(/<\/svg>\n$/, () => `${line}\n</svg>\n`);
+}
+
 function wrapSvg({ title, words }: PanelLayout, height: number, body: string): string {
   const paper = `<rect width="${PANEL_WIDTH}" height="${height}" fill="${PAPER}"/>`;
   return `<svg xmlns="http://www.w3.org/2000/svg" width="${PANEL_WIDTH}" height="${height}" viewBox="0 0 ${PANEL_WIDTH} ${height}" font-family="${FONT}" font-size="12" fill="${INK}" role="img">

@@ -1,6 +1,6 @@
 import * as Plot from '@observablehq/plot';
 import { backdrop, drawPanel, endMargin, type Point, seriesLine } from './document.ts';
-import { shortNumber } from './numbers.ts';
+import { shortNumber, tickNumber } from './numbers.ts';
 import type { SeriesStyle } from './series-styles.ts';
 
 /** One line of a line chart: its label, style and points. */
@@ -49,7 +49,7 @@ export function linesPanel(layout: LinesLayout): string {
           marginTop: 26,
           marginBottom: 40,
           x: layout.x,
-          y: { nice: true, ticks: 5, tickFormat: shortNumber, ...layout.y },
+          y: { nice: true, ticks: 5, tickFormat: tickNumber, ...layout.y },
           marks: [
             ...backdrop('y'),
             Plot.ruleY([0]),

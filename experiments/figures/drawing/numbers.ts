@@ -10,6 +10,12 @@ export function shortNumber(value: number): string {
   return value === 0 ? '0' : value.toExponential(1);
 }
 
+/** As `shortNumber`, but with 'k' from 1,000 on, so that the ticks of one axis look alike. */
+export function tickNumber(value: number): string {
+  const size = Math.abs(value);
+  return size >= 1e3 && size < 1e5 ? `${trim((value / 1e3).toPrecision(3))}k` : shortNumber(value);
+}
+
 function trim(digits: string): string {
   return digits.includes('.') ? digits.replace(/\.?0+$/, '') : digits;
 }
@@ -54,19 +60,23 @@ export function distinctForm(
 const DURATION_TICKS = [0.001, 0.01, 0.1, 1, 10, 60, 300, 3600, 18_000, 86_400, 864_000] as const;
 
 /** Drops each tick whose label would touch the previous tick's label on an axis `width` px long. */
-export function spacedTicks(sorted: readonly number[], width: number): number[] {
-  const apart = (LABEL_WIDTH / width) * (sorted.at(-1)! - sorted[0]!);
+export function spacedTicks(
+  sorted: readonly number[],
+  width: number,
+  span = sorted.at(-1)! - sorted[0]!,
+): number[] {
+  const apart = (LABEL_WIDTH / width) * span;
   const kept: number[] = [];
   for (const x of sorted) if (kept.length === 0 || x - kept.at(-1)! >= apart) kept.push(x);
   return kept;
 }
 
-const LABEL_WIDTH = 36;
+const LABEL_WIDTH = 42;
 
 /** Ticks for a log10 axis of seconds. `least`, `most` and the results are exponents. */
 export function durationTicks(min: number, max: number, width: number): number[] {
   const inside = DURATION_TICKS.map(Math.log10).filter((tick) => tick >= min && tick <= max);
   // Minutes have no tick between 5 and 60, so label the end of an axis that stops there.
   if (max >= Math.log10(1800) && max < Math.log10(3600)) inside.push(Math.log10(1800));
-  return spacedTicks(inside, width);
+  return spacedTicks(inside, width, max - min);
 }
