@@ -169,13 +169,14 @@ export function workRemarksOf(comparisons: readonly Comparison[]): string[] {
 }
 
 /**
- * The import warnings of the compared traces, without duplicates. If there are several traces, each
- * warning is prefixed with its trace's name.
+ * The import warnings of the compared traces, without duplicates. A warning that only some of
+ * several traces have is prefixed with its trace's name.
  */
 export function traceNotesOf(comparisons: readonly Comparison[]): string[] {
   const isOne = comparisons.every(({ trace }) => trace === comparisons[0]!.trace);
+  const isOfAll = (note: string): boolean => comparisons.every(({ notes }) => notes.includes(note));
   const notes = comparisons.flatMap(({ trace, notes: own }) =>
-    own.map((note) => `${isOne ? '' : `${trace}: `}${note}.`),
+    own.map((note) => `${isOne || isOfAll(note) ? '' : `${trace}: `}${note}.`),
   );
   return [...new Set(notes)];
 }

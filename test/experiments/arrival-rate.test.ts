@@ -59,7 +59,11 @@ test('parseExperiment refuses arrival rates of 0, none, and one that is listed t
 
 test('an experiment with a list of arrival rates tabulates and draws the waits of a queue', async () => {
   const out = join(folder, 'load');
-  await runExperiment(studyOf(experiment([1, 2, 4]), 'load.json'), { out, jobs: 0 });
+  const { remarks } = await runExperiment(studyOf(experiment([1, 2, 4]), 'load.json'), {
+    out,
+    jobs: 0,
+  });
+  assert.is(remarks.filter((remark) => remark.includes('times-assumed')).length, 1);
   const rows: Record<string, string>[] = parse(readFileSync(join(out, 'intervals.csv')), {
     columns: true,
   });
