@@ -61,7 +61,7 @@ import { markHost } from './state/marks.ts';
 import { mustStay } from './state/must-stay.ts';
 import type { WaitReport } from './state/plan.ts';
 import { ZERO } from './state/resources.ts';
-import { gpuUseOf, newSession } from './state/session.ts';
+import { gpuUseOf, newSession, type Session } from './state/session.ts';
 import { restoreState, type Snapshot, takeSnapshot } from './state/snapshot.ts';
 import { addSession, type CoreOptions, newState, type State } from './state/state.ts';
 import { advanceTotals } from './state/totals.ts';
@@ -238,6 +238,8 @@ function containerStarted(state: State, event: ContainerStarted): void {
  */
 export class Core {
   readonly state: State;
+  /** stands in for every session that `forget` has dropped */
+  readonly #closedSession: Session = { ...newSession(-1, ZERO, '', 0, 0), state: 'closed' };
 
   private constructor(state: State) {
     this.state = state;
@@ -285,6 +287,15 @@ export class Core {
     armPolicyTimer(state);
     if (state.takesTurns) armTurnTimer(state);
     return state.effects;
+  }
+
+  /**
+   * Frees the record of a session if it has closed. No decision changes, but afterwards the state
+   * only says that the session is closed. A log of a million jobs would keep half a GB of records.
+   */
+  forget(session: number): void {
+    const { sessions } = this.state;
+    if (sessions[session]?.state === 'closed') sessions[session] = this.#closedSession;
   }
 
   /** Why a queued cell is waiting. Does not change the scheduler's state. */

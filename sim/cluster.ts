@@ -96,7 +96,9 @@ export class SimCluster {
     this.faults = faults;
     this.traits = new SessionTraits(trace, latencies, config);
     this.habits = new GpuHabits(trace, config, this.traits);
-    this.cards = new GpuCosts(config, trace.sessions.count, latencies, this.traits, this.habits);
+    // Only kernels have state to save, and a job log may have millions of sessions.
+    const kernels = state.keepsKernels ? trace.sessions.count : 0;
+    this.cards = new GpuCosts(config, kernels, latencies, this.traits, this.habits);
     this.shared = state.sharesGpus
       ? new SharedRuns({
           state,

@@ -33,6 +33,8 @@ export interface EngineOptions extends CoreOptions {
   readonly check?: boolean;
   /** end the simulation once all sessions have closed, without waiting for hosts to be released */
   readonly endsWithUsers?: boolean;
+  /** free the scheduler's record of a closed session once the observer has seen it close */
+  readonly forgetsSessions?: boolean;
 }
 
 /**
@@ -51,6 +53,7 @@ export class Engine {
   private readonly faults: FaultPlan;
   private readonly check: boolean;
   private readonly endsWithUsers: boolean;
+  private readonly forgetsSessions: boolean;
   private readonly observer: Observer;
   private readonly gpuTypes: readonly string[];
   private readonly randomFaults: boolean;
@@ -78,6 +81,7 @@ export class Engine {
     this.trace = trace;
     this.check = options.check ?? false;
     this.endsWithUsers = options.endsWithUsers ?? false;
+    this.forgetsSessions = options.forgetsSessions ?? false;
     this.observer = observer;
     this.gpuTypes = trace.gpuTypes;
     this.core = Core.create(config, policy, { ...options, spreads: true });
@@ -152,6 +156,10 @@ export class Engine {
     }
     if (this.check) this.core.check();
     this.observer.after(event, effects);
+    if (!this.forgetsSessions) return;
+    // A session that still has a cell closes with that cell's reply.
+    if (event.kind === 'session-closed') this.core.forget(event.session);
+    for (const effect of effects) if (effect.kind === 'reply') this.core.forget(effect.session);
   }
 
   private handle(kind: number, a: number, b: number, at: number): void {

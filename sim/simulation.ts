@@ -125,6 +125,7 @@ export async function runSimulation(
       explain: options.explain ?? null,
       check: options.check ?? false,
       endsWithUsers: true,
+      forgetsSessions: true,
     });
     const prepared = performance.now();
     await drive(engine, recorder, config, options, trace.cells.count);

@@ -182,8 +182,10 @@ function kernelServes(state: State, session: Session, execution: Execution): boo
   }
   if (isUsable(session)) return true;
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
-  if (session.waitingSince !== -1 && !fitsIn(session.need, execution.need))
-    state.placementQueue.hasSmallCells = true;
+  if (session.waitingSince !== -1) {
+    state.placementQueue.setOverLimit(session, execution.isOverLimit);
+    state.placementQueue.hasSmallCells ||= !fitsIn(session.need, execution.need);
+  }
   execution.state = 'kernel-wait';
   execution.immediate = false;
   noteReason(execution, 'kernel-starting');

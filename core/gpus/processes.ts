@@ -164,6 +164,7 @@ export function forgetProcess(state: State, host: Host, container: number): void
  * outdated.
  */
 export function restartLastExecutor(state: State, { replicas, lastReplica }: Session): void {
+  if (lastReplica === -1) return;
   const replica = replicas[lastReplica];
   const host = state.hosts[replica?.host ?? -1];
   const proc = host && processIn(host, replica!.container);

@@ -23,7 +23,7 @@ export function waiveLimit(state: State): void {
     if (execution.isOverLimit || !fits(execution.need)) return;
     idle -= execution.need.gpuMillis;
     execution.isOverLimit = true;
-    placementQueue.markException(state.sessions[execution.session]!);
+    placementQueue.setOverLimit(state.sessions[execution.session]!, true);
     markClaims(state);
     markCell(state, execution.slot);
   };
@@ -32,8 +32,9 @@ export function waiveLimit(state: State): void {
     return 'blocked-class' as const;
   };
   queue.pass(({ need }) => index.mayFit(need), tryFirst, false);
-  placementQueue.pass((session) => {
+  placementQueue.pass((session, isOverLimit) => {
     if (idle <= 0) return 'stop';
+    if (isOverLimit) return 'skip-group';
     if (!placementQueue.hasSmallCells && !fits(session.need)) return 'skip-group';
     const waiting = activeCell(state, session);
     if (waiting?.state === 'kernel-wait') waive(waiting);

@@ -1,6 +1,7 @@
 import { stopContainer } from '../hosts/containers.ts';
 import { endNomination } from '../hosts/demand.ts';
 import { endSessionReservations } from '../hosts/reservations.ts';
+import { isOverLimit } from '../hosts/subscription.ts';
 import { type Execution, isUnderWay, STEP } from '../state/execution.ts';
 import type { Host } from '../state/host.ts';
 import { reserve, subscribe, unreserve, unsubscribe } from '../state/ledger.ts';
@@ -109,7 +110,7 @@ export function awaitHosts(state: State, session: Session): void {
   session.waitingAs = isNew
     ? `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${gpuType}${count}`
     : `kernel ${id}`;
-  state.placementQueue.add(session);
+  state.placementQueue.add(session, isOverLimit(state, session));
   markActive(state, session);
 }
 

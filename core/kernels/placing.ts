@@ -101,20 +101,17 @@ function placeWaiting(state: State): void {
   // Resource needs (`waitingAs` keys) for which no starting host has room. Cleared when a kernel is
   // placed, because that may free room on a starting host.
   const unmatched = new Set<string>();
-  // The same for kernels that may exceed the subscription limit. Placing a kernel ends its
-  // reservations, and so clears this set too.
+  // Needs for which no host is open even to a kernel that may exceed the subscription limit.
   const refusedOverLimit = new Set<string>();
   const smallest: Session[] = [];
-  placementQueue.pass((session) => {
-    if (refused.size === placementQueue.groupCount && !renews && !state.marks.round) return 'stop';
+  placementQueue.pass((session, isInOverLimitGroup) => {
+    if (refused.size === placementQueue.needCount && !renews && !state.marks.round) return 'stop';
     const { waitingAs } = session;
     // Other kernels' failures say nothing about a kernel that has reserved hosts, avoids hosts or
     // may exceed the subscription limit.
     const hasOwnHosts =
       session.reserved.length > 0 || avoidsHosts(session) || isApart(state, session);
     const isAlone = hasOwnHosts || isOverLimit(state, session);
-    const isNewOverLimit = isAlone && !hasOwnHosts && lacksAllReplicas(session);
-    if (isNewOverLimit && refusedOverLimit.has(waitingAs)) return 'next';
     if (!isAlone && (refused.has(waitingAs) || smallest.some(isWithin(session)))) {
       refused.add(waitingAs);
       if (renews && session.nominated === -1 && !unmatched.has(waitingAs)) {
@@ -123,16 +120,16 @@ function placeWaiting(state: State): void {
       }
     } else if (tryPlace(state, session)) {
       unmatched.clear();
-      refusedOverLimit.clear();
       stopAwaitingHosts(state, session);
       markActive(state, session);
     } else {
-      if (!isAlone || placementQueue.sizeOfGroup(session) === 1) refused.add(waitingAs);
-      if (isNewOverLimit) refusedOverLimit.add(waitingAs);
+      if (!isAlone || placementQueue.countLike(session) === 1) refused.add(waitingAs);
+      if (isAlone && !hasOwnHosts && lacksAllReplicas(session)) refusedOverLimit.add(waitingAs);
       if (!isAlone && state.site === undefined && votingReplicas(session) === 0)
         smallest.push(session);
     }
-    return refused.has(waitingAs) && !renews ? 'skip-group' : 'next';
+    const isHopeless = (isInOverLimitGroup ? refusedOverLimit : refused).has(waitingAs);
+    return isHopeless && !renews ? 'skip-group' : 'next';
   });
 }
 

@@ -129,10 +129,8 @@ export function restoreState(state: State, source: Snapshot): void {
   Object.assign(state.pool, copy.pool);
   for (const id of copy.placementQueue) {
     const session = state.sessions[id]!;
-    state.placementQueue.add(session);
+    state.placementQueue.add(session, state.executions.slots[session.active]?.isOverLimit === true);
     state.placementQueue.hasSmallCells = true;
-    if (session.reserved.length > 0 || state.executions.slots[session.active]?.isOverLimit)
-      state.placementQueue.markException(session);
   }
   state.policyTimerArmed = copy.policyTimerArmed;
   Object.assign(state.marks, copy.marks);

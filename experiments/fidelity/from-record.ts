@@ -20,7 +20,7 @@ type Counts = (session: number) => boolean;
 export function summaryOfRecord(history: History, counts: Counts = () => true): Summary {
   const { hosts, sessions, untilMs, policy } = history;
   const cells = [...history.cells];
-  const statistics = new CellStatistics();
+  const statistics = new CellStatistics(cells.length);
   const seen = new Set<number>();
   for (const cell of cells) {
     if (cell.status !== 'completed' || !counts(cell.session)) continue;

@@ -175,7 +175,7 @@ class Windows {
   /** The first time, from `atMs` on, at which no fault period is active. */
   endMs(atMs: number): number {
     let step = this.#stepAt(atMs);
-    if ((this.#levels[step] ?? 0) === 0) return atMs;
+    if (step === -1 || this.#levels[step] === 0) return atMs;
     while (this.#levels[step]! > 0) step++;
     return this.#startsMs[step]!;
   }

@@ -21,6 +21,12 @@ export class CellStatistics {
   private readonly slowdown = floats();
   private readonly bySize = [floats(), floats(), floats()];
 
+  /** `cells` is the most that will be added. Room that is never written costs no memory. */
+  constructor(cells: number) {
+    for (const values of [this.delay, this.tct, this.slowdown, ...this.bySize])
+      values.reserve(cells);
+  }
+
   add(
     execution: Readonly<FinishedExecution>,
     gpuMillis: number,

@@ -39,7 +39,7 @@ export interface Explained extends Fact {
  * only per-session sums and one array for each measure stay in memory.
  */
 export class Recorder implements Observer {
-  readonly statistics = new CellStatistics();
+  readonly statistics: CellStatistics;
   readonly explained: Explained[] = [];
   aborted = 0;
   rejected = 0;
@@ -84,6 +84,9 @@ export class Recorder implements Observer {
   readonly tctSum: Float64Array;
   readonly lostSum: Float64Array;
   readonly closedAt: Float64Array;
+  /** by session: what the scheduler knew of it when it closed, and may have forgotten since */
+  private readonly openedAt: Float64Array;
+  private readonly migrated: Uint32Array;
   private readonly trace: Trace;
   private readonly config: Config;
   private readonly traceEndMs: number;
@@ -101,6 +104,7 @@ export class Recorder implements Observer {
     this.config = config;
     this.traceEndMs = traceEndMs;
     this.targets = targets;
+    this.statistics = new CellStatistics(trace.cells.count);
     const { count } = trace.sessions;
     this.completedCells = new Uint32Array(count);
     this.submittedCells = new Uint32Array(count);
@@ -115,6 +119,8 @@ export class Recorder implements Observer {
     this.tctSum = new Float64Array(count);
     this.lostSum = new Float64Array(count);
     this.closedAt = new Float64Array(count).fill(-1);
+    this.openedAt = new Float64Array(count);
+    this.migrated = new Uint32Array(count);
     this.facts = {
       sessionId: '',
       durationMs: 0,
@@ -303,10 +309,19 @@ export class Recorder implements Observer {
     cells.row(cellRow(this.row, execution, facts));
   }
 
+  /** When the session opened and how often it migrated; undefined if it has not opened. */
+  historyOf(session: number): { openedAt: number; migrated: number } | undefined {
+    if (this.closedAt[session] === -1) return this.state!.sessions[session];
+    return { openedAt: this.openedAt[session]!, migrated: this.migrated[session]! };
+  }
+
   private noteClosed(session: number, at: number): void {
     if (this.closedAt[session] !== -1) return;
-    if (this.state!.sessions[session]?.state !== 'closed') return;
+    const record = this.state!.sessions[session];
+    if (record?.state !== 'closed') return;
     this.closedAt[session] = at;
+    this.openedAt[session] = record.openedAt;
+    this.migrated[session] = record.migrated;
     this.closed++;
     if (this.closed === this.closedAt.length) this.atDone = this.totalsAt(at);
   }

@@ -23,10 +23,10 @@ export interface EndedRun {
 /** Writes sessions.csv, in the order of the trace. */
 export function writeSessions(writer: CsvWriter | undefined, run: EndedRun): void {
   if (writer === undefined) return;
-  const { trace, recorder, state, endMs } = run;
+  const { trace, recorder, endMs } = run;
   const { sessions, shapes, users } = trace;
   for (let id = 0; id < sessions.count; id++) {
-    const session = state.sessions[id];
+    const session = recorder.historyOf(id);
     if (session === undefined) continue; // the simulation stopped before this session opened
     const closed = recorder.closedAt[id]!;
     const openMs = (closed === -1 ? endMs : closed) - session.openedAt;

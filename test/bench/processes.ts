@@ -16,6 +16,7 @@ export interface CommandCost {
   /** without the CPU time of worker processes */
   readonly cpuSeconds: number;
   readonly peakMb: number;
+  readonly stdout: string;
 }
 
 /** Runs the engine in a process of its own, several times over. */
@@ -38,10 +39,11 @@ export function engineTimes(
 /**
  * Runs the built command line as a user would, once, in a folder that is removed afterwards.
  * `root` is the checkout to run, and `launcher` a command that starts Node, such as `taskset`.
+ * `writes` adds `--out`.
  */
 export function commandCost(
   words: readonly string[],
-  { root = PROJECT_ROOT, launcher = [] as readonly string[] } = {},
+  { root = PROJECT_ROOT, launcher = [] as readonly string[], writes = true } = {},
 ): CommandCost {
   return inScratch((scratch) => {
     const program = join(
@@ -49,14 +51,15 @@ export function commandCost(
       JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).bin.nbos,
     );
     const [command, ...first] = [...launcher, process.execPath];
-    const all = ['--import', REPORT_USAGE, program, ...words, '--out', join(scratch, 'out')];
+    const out = writes ? ['--out', join(scratch, 'out')] : [];
+    const all = ['--import', REPORT_USAGE, program, ...words, ...out];
     const started = performance.now();
-    const { stderr, status } = spawnSync(command, [...first, ...all], { encoding: 'utf8' });
+    const { stdout, stderr, status } = spawnSync(command, [...first, ...all], { encoding: 'utf8' });
     const seconds = (performance.now() - started) / 1000;
     if (status !== 0) throw new Error(`nbos ${words.join(' ')} failed:\n${stderr}`);
     const usage: NodeJS.ResourceUsage = JSON.parse(/usage (\{.*\})/.exec(stderr)![1]!);
     const cpuSeconds = (usage.userCPUTime + usage.systemCPUTime) / 1e6;
-    return { seconds, cpuSeconds, peakMb: usage.maxRSS / 1024 };
+    return { seconds, cpuSeconds, peakMb: usage.maxRSS / 1024, stdout };
   });
 }
 
