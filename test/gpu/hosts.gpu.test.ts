@@ -138,6 +138,8 @@ test('a tensor leaves its card with its host, and is on a card of the next host'
   );
   assert.is.not((await executorOf(id)).host, before.host);
   await system.nbos(['hosts', 'enable', before.host]);
+  await printed(client, 'import nbos; nbos.save()');
+  await system.until('all is saved', async () => (await system.kernel(id)).pinned.length === 0);
   const first = await executorOf(id);
   const host = async () => (await system.status()).hosts.find(({ id }) => id === first.host)!;
   system.kill((await host()).pid);

@@ -69,7 +69,8 @@ onTwoGpus(
       await step(3);
       await lags('cell 5');
       system.kill((await replica()).pid);
-      assert.match(await notebook.printed(probeCode), /^2 2.0\n.*ended before it had saved cell 5/);
+      assert.match(await notebook.failure(probeCode), /^StateChanged: .*had saved cell 5/s);
+      assert.is(await notebook.printed(probeCode), '2 2.0');
 
       await notebook.printed('%keep two');
       await step(4);

@@ -170,11 +170,9 @@ onPretend(
       `${DRIVER}.pretend_communicator(); begun = (n for n in range(3)); next(begun)`,
     );
     assert.is(await host.evict(), 0);
-    const seen = await notebook.printed('print(x.tolist())');
-    assert.match(
-      seen,
-      /^\[0.0, 1.0, 2.0, 3.0\]\n.*could not be parked: no answer.*Lost with it: begun/m,
-    );
+    const stopped = await notebook.failure('print(x.tolist())');
+    assert.match(stopped, /^StateChanged: .*begun.*could not be parked: no answer/s);
+    assert.is(await notebook.printed('print(x.tolist())'), '[0.0, 1.0, 2.0, 3.0]');
   },
 );
 

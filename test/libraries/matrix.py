@@ -60,6 +60,7 @@ class VerifiedLog(Log):
 
     def __init__(self) -> None:
         super().__init__()
+        self.moves_despite = set()
         self.reasons: list[str] = []
         self.load_errors: list[str] = []
 

@@ -39,6 +39,8 @@ class Log:
     def __init__(self):
         self.units, self.count, self.known = {}, 0, {}
         self.is_pinned = False
+        # The results must be equal even if a crash ends a process that has these caveats.
+        self.moves_despite = {'cache', 'setting', 'state'}
         self.notes, self.moves = '', 0
         # The reason of every pin so far.
         self.pins: tuple[str, ...] = ()
@@ -66,7 +68,7 @@ class Log:
             self.units.pop(unit, None)
         self.known[kernel] = dict(self.units)
         held = [each for each in delta['unreplicated'] if not each.get('isGone')]
-        self.is_pinned = bool(delta['pinned'] or held)
+        self.is_pinned = bool(set(delta.get('pinKinds', ())) - self.moves_despite or held)
         self.pins += tuple(each for each in delta['pinned'] if each not in self.pins)
 
     def bring_up(self, kernel):

@@ -42,6 +42,7 @@ TESTED: frozenset[str] = frozenset((
     'mimetypes',
     'mlflow',
     'mujoco',
+    'nest_asyncio2',
     'networkx',
     'nltk',
     'numba',

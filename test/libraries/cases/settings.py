@@ -15,7 +15,7 @@ os.environ['TZ'] = 'EST5'
 time.tzset()
 # %%
 print(calendar.firstweekday(), sorted(csv.list_dialects()), gc.isenabled(), gc.get_threshold()[0])
-print(locale.setlocale(locale.LC_NUMERIC), logging.getLevelName(5), mimetypes.guess_type('a.mine'))
+print(locale.getlocale(locale.LC_NUMERIC), logging.getLevelName(5), mimetypes.guess_type('a.mine'))
 print(sys.getswitchinterval(), time.localtime(0).tm_hour, logging._warnings_showwarning is None)
 gc.enable()
 # %%
@@ -68,7 +68,7 @@ print(keras.config.floatx(), keras.config.epsilon())
 print(keras.config.image_data_format())
 
 # case: repeated calls for the notebook's display and event loop
-# libraries: matplotlib
+# libraries: matplotlib nest_asyncio2
 import asyncio, nest_asyncio2
 from matplotlib_inline.backend_inline import set_matplotlib_formats
 from matplotlib.figure import Figure

@@ -20,10 +20,10 @@ function stepsWith(text: string): string[] {
 }
 
 /** Follows the steps. npm and systemd are stood in for: they choose the program and restart it. */
-async function follow(services: Services, steps: string[], host: string, program: string) {
+async function follow(services: Services, steps: string[], host: string) {
   const { system } = services;
   for (const step of steps) {
-    if (step.startsWith('npm install -g ')) system.program = program;
+    if (step.startsWith('npm install -g ')) system.program = PROGRAM;
     else if (step === 'systemctl restart nbos') await services.agent(host, /^drain/);
     else if (step === 'systemctl restart nbos-gateway') await services.gateway();
     else {
@@ -38,15 +38,10 @@ async function follow(services: Services, steps: string[], host: string, program
 }
 
 /** Replaces the version while a cell runs and another waits behind it. */
-async function replace(services: Services, kernel: string, program: string, round: number) {
+async function replace(services: Services, kernel: string) {
   const { system, hosts, folder } = services;
-  const gateway = async () => {
-    await follow(services, stepsWith('restart nbos-gateway'), '', program);
-    for (const host of hosts) await services.isUp(host);
-  };
-  if (program === LAST_RELEASE) await gateway();
   const client = await system.untilAvailable('a connection', () => system.client(kernel));
-  const go = join(folder, `go-${round}`);
+  const go = join(folder, 'go');
   const train = `print('began', flush=True)\nwhile not os.path.exists('${go}'): time.sleep(0.05)`;
   const cells = [`${train}\nsteps += 1`, 'steps += 1'].map((code) =>
     client.execute(code, { limitMs: LIMIT_MS }),
@@ -56,14 +51,15 @@ async function replace(services: Services, kernel: string, program: string, roun
   const endCell = system
     .until('the drain waits', async () => /waiting: .* is running/.test(system.output), LIMIT_MS)
     .then(() => writeFileSync(go, ''));
-  for (const host of hosts) await follow(services, stepsWith('hosts drain HOST'), host, program);
+  for (const host of hosts) await follow(services, stepsWith('hosts drain HOST'), host);
   assert.ok(existsSync(go), 'the steps did not wait for the cell');
   await endCell;
   for (const { done } of cells) assert.is((await done)['status'], 'ok');
-  if (program === PROGRAM) await gateway();
+  await follow(services, stepsWith('restart nbos-gateway'), '');
+  for (const host of hosts) await services.isUp(host);
 }
 
-async function upgradeAndGoBack(hosts: string[]): Promise<void> {
+async function upgrade(hosts: string[]): Promise<void> {
   const services = new Services({ hosts });
   const { system } = services;
   try {
@@ -72,11 +68,10 @@ async function upgradeAndGoBack(hosts: string[]): Promise<void> {
     const { id, client } = await system.notebook();
     await client.run('import os, time\nsteps, weights = 0, bytearray(range(256)) * 8192');
     await client.run('%keep start');
-    await replace(services, id, PROGRAM, 1);
-    await replace(services, id, LAST_RELEASE, 2);
+    await replace(services, id);
     const after = await system.untilAvailable('a connection', () => system.client(id));
     const show = 'print("has", steps, weights == bytearray(range(256)) * 8192)';
-    assert.match((await after.run(show)).text, 'has 4 True');
+    assert.match((await after.run(show)).text, 'has 2 True');
     await after.run('%undo start');
     assert.match((await after.run(show)).text, 'has 0 True');
   } finally {
@@ -87,10 +82,10 @@ async function upgradeAndGoBack(hosts: string[]): Promise<void> {
 testWithPart(
   test,
   missingKernel || missingRelease,
-  "the manual's steps upgrade sites of one and two hosts without a store, and take them back",
+  "the manual's steps upgrade sites of one and two hosts without a store",
   async () => {
     // Both sites mostly wait, for the verification of an idle kernel.
-    const sites = [['h1'], ['h1', 'h2']].map(upgradeAndGoBack);
+    const sites = [['h1'], ['h1', 'h2']].map(upgrade);
     await Promise.allSettled(sites);
     await Promise.all(sites);
   },

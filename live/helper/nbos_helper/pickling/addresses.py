@@ -28,12 +28,16 @@ MIN_ADDRESS = 1 << 32
 NEAR_BYTES = 1 << 34
 
 
-class Addresses:
-    is_id_named = False
+class Named:
+    """What the user's own code has named, of the things that differ in every process."""
+
+    id = False
+    total_changes = False
 
 
 def note_source(source: str) -> None:
-    Addresses.is_id_named = Addresses.is_id_named or bool(NAMES_ID.search(source))
+    Named.id = Named.id or bool(NAMES_ID.search(source))
+    Named.total_changes |= '.total_changes' in source
 
 
 def heap_bounds() -> list[int]:
@@ -64,11 +68,11 @@ def numbers_in(pickled: bytes) -> Iterator[int]:
 
 
 def has_address(pickled: bytes) -> bool:
-    return Addresses.is_id_named and is_any_address(numbers_in(pickled))
+    return Named.id and is_any_address(numbers_in(pickled))
 
 
 def is_array_of_addresses(array: Any) -> bool:
     """Looks at the largest item only. Takes a plain NumPy array."""
-    if not Addresses.is_id_named or array.dtype.kind not in 'iu' or array.itemsize != 8:
+    if not Named.id or array.dtype.kind not in 'iu' or array.itemsize != 8:
         return False
     return array.size > 0 and is_any_address([int(array.max())])

@@ -5,6 +5,7 @@ one array share it after loading too, and count as shared for the units.
 """
 
 import contextlib
+import mmap
 import pickle
 import sys
 
@@ -58,8 +59,12 @@ def reduce_array(pickler, array):
 
 def is_borrowed(array) -> bool:
     """Whether Python code can reach the array's memory through its owner, as with ctypes."""
+    owner = array.base.obj if type(array.base) is memoryview else array.base
+    # Loaded arrays lie in mapped blobs. A user's own map cannot be saved, and so has its own pin.
+    if isinstance(owner, (sys.modules['numpy'].ndarray, mmap.mmap, pickle.PickleBuffer)):
+        return False
     try:
-        memoryview(array.base).release()
+        memoryview(owner).release()
     except (TypeError, ValueError, BufferError):
         return False
     return True

@@ -20,6 +20,7 @@ from ..wire import (
 )
 from ..wire.files import is_write_only
 from ..wire.idle import THREAD_STATE
+from .addresses import Named
 from .sqlite import cursor_again, database_again, written_database
 
 # A text file up to this size is read to find the place in it.
@@ -214,7 +215,7 @@ def made_again(obj):
 def note_file(findings: Any, obj: Any, reduction: tuple) -> None:
     """Notes the file that a result of `made_again` opens, and what its copy will lack."""
     make, arguments = reduction[:2]
-    if full_name(type(obj)) == 'sqlite3.Connection' and obj.total_changes:
+    if Named.total_changes and full_name(type(obj)) == 'sqlite3.Connection' and obj.total_changes:
         findings.remarks.append('a count of total_changes, which starts at 0 in a new process')
     is_file = make is open_again
     path = os.fsdecode(arguments[0]) if is_file else written_database(reduction)

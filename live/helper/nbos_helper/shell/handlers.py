@@ -37,7 +37,7 @@ from .container_limits import ContainerLimits
 from .guest_exit import end_only_cell_at_exit, without_exit_error
 from .interrupts import defer_interrupts, run_interruptibly
 from .lifetime import end_with_agent, volunteer_for_oom_killer
-from .losses import Losses, take_given
+from .losses import Losses, mark_told, take_given
 from .magics import add_magics, code_without_hints
 from ..pickling.addresses import note_source
 from ..packages import search_user_site
@@ -340,7 +340,7 @@ def wrap_do_execute(original):
                 if HELPER.kernel.nbos_limits is not None:
                     CARDS.notes += HELPER.kernel.nbos_limits.notes(reply.get('evalue'))
             with noting('a note could not be shown'):
-                Told.waiting += take_unloaded_notes() if HELPER.is_watched else []
+                Told.waiting += mark_told(take_unloaded_notes()) if HELPER.is_watched else []
                 if not cell.get('isUnseen'):
                     note = waiting_note()
                     say(CARDS.take_notes() + (note if HELPER.is_watched else ''))

@@ -6,6 +6,7 @@ The differences are saved, so neither a silent request nor another change of pro
 from __future__ import annotations
 
 import os
+import sys
 from typing import Any, NamedTuple
 
 from ..kernel import HELPER
@@ -18,6 +19,7 @@ from ..support import adapter
 LOST = 'lost with the old process: '
 # Kinds of pin whose loss the new process finds and words by itself.
 SELF_REPORTED = frozenset('graph opaque changed cache setting import'.split())
+MAX_TOLD = 50
 PROCESS = os.urandom(8).hex()
 
 
@@ -44,6 +46,8 @@ class Losses:
     accepted = ''
     # How the previous process has died, if this host knows.
     exit = ''
+    # Whether this process has loaded a state, and no cell has since named SQLite's `total_changes`.
+    has_unread_counts = False
 
     @staticmethod
     def take() -> dict[str, Any]:
@@ -60,6 +64,7 @@ class Losses:
 
 def after_loading(update: dict) -> None:
     Losses.is_due = True
+    Losses.has_unread_counts = 'sqlite3' in sys.modules
     if update.get('keepsExcluded') or update.get('isSuccessor'):
         # The user has asked for an undo.
         Losses.accepted = 'all'
@@ -67,6 +72,12 @@ def after_loading(update: dict) -> None:
 
 def add(sentences: list[str], cause: Cause) -> None:
     Losses.untold.update(dict.fromkeys(sentences, tuple(cause)))
+
+
+def mark_told(notes: list[str]) -> list[str]:
+    """Keeps a later process from stopping a cell for what these notes say. Returns them."""
+    Losses.told = list(dict.fromkeys([*Losses.told, *notes]))[-MAX_TOLD:]
+    return notes
 
 
 def take_given(given: dict) -> None:

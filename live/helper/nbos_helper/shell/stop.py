@@ -18,6 +18,7 @@ from .unloaded import take_unloaded_notes
 # Keep in sync with live/log/queue-stop.ts.
 ERROR_NAME = 'StateChanged'
 HEAD = 'This cell did not run, because the kernel is not as you left it:'
+RESET_COUNTS = 'the total_changes of a restored SQLite connection has started at 0 again.'
 TAIL = 'Check whether that matters. To go on as it is, run the cell again.'
 
 
@@ -31,14 +32,13 @@ def is_users_cell(request: dict, cell: dict) -> bool:
 def take_differences(given: dict) -> list[str]:
     """The sentences for an error, or none if the cell may run. Notes then report what differs."""
     keep_untold()
-    with noting('the saved state could not be compared with this process'):
-        if Losses.accepted != 'all':
+    if Losses.accepted != 'all':
+        with noting('the saved state could not be compared with this process'):
             add(Unrepeated.take_notes(), Cause(was_pinned=True))
             add(take_change_notes(), Cause(was_pinned='changed' in Losses.kinds))
-        # An undo refuses to leave variables unloaded, unless the user insists.
-        is_foreseen = bool(given.get('isAfterUndo') or Losses.kinds & {'import', 'unverified'})
-        add(take_unloaded_notes(), Cause(is_foreseen, is_lasting=True))
-    if Losses.accepted != 'all':
+            # An undo refuses to leave variables unloaded, unless the user insists.
+            is_foreseen = bool(given.get('isAfterUndo') or Losses.kinds & {'import', 'unverified'})
+            add(take_unloaded_notes(), Cause(is_foreseen, is_lasting=True))
         REGISTRY.newly_loaded.clear()
     sentences = list(Losses.untold)
     stops = any(is_news(text, Cause(*cause), given) for text, cause in Losses.untold.items())
@@ -60,6 +60,14 @@ def is_news(text: str, cause: Cause, given: dict) -> bool:
     return not (recurs and text in Losses.told)
 
 
+def take_reset_counts(code: str) -> list[str]:
+    """An SQLite connection keeps the process for its count only once the user's code reads that."""
+    if not Losses.has_unread_counts or '.total_changes' not in code:
+        return []
+    Losses.has_unread_counts = False
+    return [RESET_COUNTS]
+
+
 def stopping_error(code: str, cell: dict) -> dict | None:
     """The content of the error with which a cell of the user's must end instead of running."""
     given = cell.get('losses') or {}
@@ -67,7 +75,7 @@ def stopping_error(code: str, cell: dict) -> dict | None:
     if sentences and Losses.exit:
         sentences = [*sentences, f'the cause: {Losses.exit}.']
     Losses.accepted = Losses.exit = ''
-    sentences = sentences or take_stale_uses(code)
+    sentences = sentences or take_stale_uses(code) or take_reset_counts(code)
     if not sentences:
         return None
     lines = [HEAD, *(f'- {text}' for text in sentences), TAIL]
