@@ -605,6 +605,8 @@ export class Kernels implements KernelService {
     const cwd = kernel.meta.movedTo ?? kernel.meta.cwd;
     if (cwd !== kernel.meta.cwd) lifecycle.step(kernel, { kind: 'annotated', fields: { cwd } });
     this.#delete(formerKernels(table, kernel));
+    // VS Code restarts a kernel by shutting it down, opening it and then asking for this.
+    kernel.notices.remove('fresh-start');
     lifecycle.step(kernel, { kind: 'restart-asked' });
     await lifecycle.until(kernel, () => !kernel.restarting, startMs);
     if (kernel.life.isHandedOver) throw gatewayEnded();

@@ -132,6 +132,10 @@ export class PendingNotices {
     this.#all.push(notice);
   }
 
+  remove(kind: KernelNotice['kind']): void {
+    this.#all = this.#all.filter((each) => each.kind !== kind);
+  }
+
   /** Adds a notice, if there is one, that outdates all earlier ones. */
   replace(notice: KernelNotice | undefined): void {
     if (notice !== undefined) this.#all = [notice];

@@ -99,7 +99,9 @@ check(
     assert.is(slept.status, 0, slept.stderr);
     await first.close();
     const second = await open(path);
-    assert.match(await second.run('loss'), /started empty.*NameError/s);
+    const empty = await second.run('loss');
+    assert.match(empty, 'started empty', empty);
+    assert.match(empty, EMPTY, empty);
     await second.run('%undo shutdown-1');
     assert.match(await second.run("print('loss', loss)"), 'loss 7');
     await second.restart();
