@@ -199,7 +199,7 @@ testWithPart(
     await page.keyboard.press('Escape');
     await says('2 GPUs on demand');
     await choose('Hibernate');
-    await page.locator('.jp-Dialog').getByText('would be lost').waitFor(WAIT);
+    await page.locator('.jp-Dialog').getByText('would differ').waitFor(WAIT);
     await page.locator('.jp-Dialog').getByRole('button', { name: 'Hibernate' }).click();
     await says('Hibernated');
     await choose('No GPU');

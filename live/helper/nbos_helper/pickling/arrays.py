@@ -5,6 +5,7 @@ one array share it after loading too, and count as shared for the units.
 """
 
 import contextlib
+import ctypes
 import mmap
 import pickle
 import sys
@@ -62,6 +63,9 @@ def is_borrowed(array) -> bool:
     owner = array.base.obj if type(array.base) is memoryview else array.base
     # Loaded arrays lie in mapped blobs. A user's own map cannot be saved, and so has its own pin.
     if isinstance(owner, (sys.modules['numpy'].ndarray, mmap.mmap, pickle.PickleBuffer)):
+        return False
+    # A loaded view of a tensor finds that tensor again by its address.
+    if isinstance(owner, ctypes.Array) and hasattr(owner, '_nbos_owner'):
         return False
     try:
         memoryview(owner).release()
