@@ -22,6 +22,7 @@ import { LOCK_OUT_TEXT, parseTarget, type Target } from '../../experiments/capac
 import { tooLittle } from '../../experiments/capacity/too-little.ts';
 import { defaultJobs } from '../../experiments/run/memory.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
+import { minutesText } from '../../sim/record/measures.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import { SCENARIOS } from '../../sim/scenarios.ts';
 import { makeFolder, writeWholeFile } from '../../traces/files/output.ts';
@@ -52,11 +53,8 @@ const DAY_MS = 24 * HOUR_MS;
 const POLICIES = 'auto,culling,culling-saved,reservation,notebookos,plain-sharing';
 /** Further alternatives for a log of batch jobs. They can spread a job over several servers. */
 const JOB_POLICIES = 'batch-fcfs';
-const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: 5 };
-/** Replaces TARGET where even an idle server misses it, as when most kernels run few cells. */
-const WAIT_TARGET = { ...TARGET, ...parseTarget(`daily_wait_minutes<${TARGET.dailyWaitMinutes}`) };
-const LOOSENED =
-  'on no number of servers do 99 % of the cells start within 30 s, because starting kernels and loading models take longer. The plan limits only the minutes waited a day.';
+const DAILY_WAIT_MINUTES = 5;
+const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: DAILY_WAIT_MINUTES };
 const MIN_OTHER_SHARE = 0.05;
 /**
  * Codes of the trace importer's notes that are not shown as warnings, because the report's list of
@@ -114,8 +112,10 @@ export async function planFromExports(given: Arguments): Promise<void> {
   };
   let plan = await search();
   const { usefulHosts, dailyWaitMinutes } = plan.policies[0]!;
-  if (target === TARGET && usefulHosts !== undefined && dailyWaitMinutes < WAIT_TARGET.value) {
-    question.target = WAIT_TARGET;
+  const loosened =
+    target === TARGET && usefulHosts !== undefined ? loosenedTarget(dailyWaitMinutes) : undefined;
+  if (loosened !== undefined) {
+    question.target = loosened.target;
     plan = await search();
   }
   const spanMs = site?.spanMs ?? trace.endMs;
@@ -136,6 +136,7 @@ export async function planFromExports(given: Arguments): Promise<void> {
     warnings: [
       ...(refusal === undefined ? [] : [unableText(unable, refusal)]),
       ...new Set(notes.filter(({ code }) => !ROUTINE_NOTES.includes(code)).map(noteText)),
+      ...(loosened === undefined ? [] : [loosened.warning]),
       ...doubtsOf(question, spanMs, chosen, site),
     ],
   };
@@ -147,6 +148,22 @@ export async function planFromExports(given: Arguments): Promise<void> {
   }
   const where = out === undefined ? '' : `\n\nreport: ${join(out, 'report.html')}`;
   printResult(given, siteText(report) + where, report);
+}
+
+/**
+ * Replaces TARGET where even idle servers miss it, as when kernels run few cells or users submit
+ * many jobs. `idleMinutes` is the daily wait that remains on such servers.
+ */
+function loosenedTarget(idleMinutes: number): { target: Target; warning: string } {
+  const isAboveLimit = idleMinutes >= DAILY_WAIT_MINUTES;
+  const limit = DAILY_WAIT_MINUTES + (isAboveLimit ? Math.ceil(idleMinutes) : 0);
+  const warning = isAboveLimit
+    ? `on any number of servers, a user waits ${minutesText(idleMinutes)} minutes a day for kernels to start and models to load. The plan allows ${limit} minutes a day in all, and sets no limit for single cells.`
+    : 'on no number of servers do 99 % of the cells start within 30 s, because starting kernels and loading models take longer. The plan limits only the minutes waited a day.';
+  return {
+    target: { ...parseTarget(`daily_wait_minutes<${limit}`), dailyWaitMinutes: limit },
+    warning,
+  };
 }
 
 /**
@@ -239,9 +256,9 @@ function assumptionsOf(
   chosen: PartialConfig,
   site: Site | undefined,
 ): string[] {
-  const wait = `users wait at most ${TARGET.dailyWaitMinutes} minutes a day on average`;
+  const wait = `users wait at most ${target.dailyWaitMinutes} minutes a day on average`;
   const start = target === TARGET ? ', and 99 % of the cells start within 30 s' : '';
-  const goal = [TARGET, WAIT_TARGET].includes(target) ? wait + start : target.text;
+  const goal = target.dailyWaitMinutes === undefined ? target.text : wait + start;
   const servers = serversOf(config);
   const origin = String(servers) === String(site?.servers) ? 'as the metrics show' : 'as given';
   const mixed = new Set(servers).size > 1 ? ' Servers of the last kind are removed first.' : '';
@@ -275,7 +292,6 @@ function doubtsOf(
   // not at midnight.
   const ms = spanMs > 6 * DAY_MS ? Math.max(spanMs, 7 * DAY_MS) : spanMs;
   const doubts = [
-    target === WAIT_TARGET ? LOOSENED : '',
     tooLittle({ notebooks: trace.sessions.count, cells: trace.cells.count, ms }, target),
     modelSizeWarning(chosen, site),
   ];

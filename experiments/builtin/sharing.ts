@@ -61,6 +61,7 @@ const VARIATIONS = {
   },
   'no peaks, oversized batches or scripts': TIDY,
   'the same, at full load, without parking': { ...TIDY, cellGpuLoad: 1, parking: false },
+  'the same, without moves either': { ...TIDY, cellGpuLoad: 1, parking: false, stayingShare: 1 },
   ...CRAMPED,
 };
 

@@ -238,6 +238,17 @@ test('plan counts the servers of a job on several nodes, under policies that spr
   assert.match(await works(['plan', ...words, ...dropped]), /^This plan leaves out 40.* needs 6 /);
 });
 
+test('plan sizes a log whose many job starts alone exceed the daily limit', async () => {
+  const rows = Array.from({ length: 40 }, (_, job) => `ann,${600 * job},1500`);
+  const table = put(join(folder, 'many.csv'), `who,at,run\n${rows.join('\n')}\n`);
+  const columns = '--columns user=who,submit=at:s,duration=run:s,gpus=1 --sessions jobs';
+  const flags = `${columns} --hosts 4 --gpus-per-host 1 --seeds 1 --policies batch-fcfs`;
+  const { policies, warnings } = await planJobs(['--trace', table], flags);
+  // A job arrives every 10 minutes and runs for 25, so three run at once.
+  assert.equal([policies[0]!.isMet, policies[0]!.hosts], [true, 3]);
+  assert.match(warnings.join(), /on any number of servers, a user waits \d+ minutes a day/);
+});
+
 test('plan says where its search for servers stops', async () => {
   const text = await works(['plan', ...sacct('few.txt', []), '--hosts', '1', '--policies', 'auto']);
   assert.match(text, /even on 5 servers: .* The search stops at 5 times your servers/);
