@@ -144,11 +144,12 @@ function Answer(found: WhatIfAnswer) {
   ];
   if (typeof unchanged === 'string')
     remarks.push(`The unchanged cluster cannot be simulated for comparison. ${unchanged}`);
+  const cluster = `${changed.policy} on at most ${counted(changed.hosts, 'host')}`;
   return (
     <div role="status" class="answer">
       <p>
-        Simulated with {changed.policy} on at most {counted(changed.hosts, 'host')} (dashed), for{' '}
-        {work}. The figures also count work that ends after the chart.
+        Simulated with {cluster} (dashed), for {work}. The figures also count work that ends after
+        the chart.
       </p>
       <table>
         <thead>

@@ -138,7 +138,7 @@ test('scenarios compares each policy with culling-saved on the same cluster', as
   for (const name of ['cloud', 'paper']) assert.match(table, `\n${name},culling-saved,1,1,`);
   assert.match(
     finalFiles(out)['report.html']!,
-    /class="result">notebookos takes.*<figure.*pooled p99/s,
+    /class="result">Against culling-saved, the GPU-hours.*<figure.*pooled p99/s,
   );
   assert.throws(() => findStudy('models', { scenario: 'cloud' }), /belongs to the experiment/);
 });
