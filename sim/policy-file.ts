@@ -137,6 +137,7 @@ const POLICY = z.strictObject({
   whileIdle: yesNo.optional(),
   order: pure.optional(),
   takesTurns: yesNo.optional(),
+  backfills: yesNo.optional(),
   everyMs: z.number('expected ms').int('expected whole ms').min(1, 'expected ms from 1').optional(),
   onTimer: pure.optional(),
   state: pure.optional(),
@@ -258,6 +259,8 @@ function contradiction(policy: Policy): string | undefined {
     return 'whileIdle: it says when onTimer is called, and there is none';
   if ((policy.executor ?? policy.target) !== undefined && policy.container !== 'session')
     return "executor and target: they choose among the replicas of kernels, so `container` must be 'session'; use `place` for cells";
+  if (policy.backfills === true && policy.container === 'session')
+    return "backfills: it orders the containers of single cells, so `container` must not be 'session'";
   if (policy.place !== undefined && policy.container === 'session')
     return 'place: it places the containers of single cells; use `target` for kernels, and `gpu` for shared GPUs';
   if (policy.hosts !== undefined && policy.defaults.scaling !== 'predictive')

@@ -9,6 +9,7 @@ import { counted } from '../core/text.ts';
 import { type Oracle, oracleOf } from '../traces/inspect/oracle.ts';
 import { NoteList } from '../traces/native/notes.ts';
 import type { ImportNote, Trace } from '../traces/native/trace.ts';
+import { withAmpleHosts } from './ample-hosts.ts';
 import { Engine } from './engine.ts';
 import { fitToCluster } from './fit.ts';
 import { gpuDemandOf } from './gpu-demand.ts';
@@ -97,7 +98,8 @@ export async function runSimulation(
   createOutput: () => RunOutput,
 ): Promise<RunResult> {
   const started = performance.now();
-  const { policy, config } = options;
+  const { policy } = options;
+  const config = withAmpleHosts(options.config, options.trace);
   checkRunnable(policy, config, options.trace);
   const notes = new NoteList();
   const trace = fitToCluster(options.trace, policy, config, notes);

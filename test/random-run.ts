@@ -53,7 +53,11 @@ export function randomRun(seed: number): RandomRun {
   const dice = new Dice(seed);
   // Reservation with the drawn options of reclamation covers culling-saved.
   const drawn = Object.values(POLICIES).filter(
-    (each) => each !== fair && each.name !== 'culling-saved' && !each.defaults.gpuSharing,
+    (each) =>
+      each !== fair &&
+      each.name !== 'culling-saved' &&
+      !each.backfills &&
+      !each.defaults.gpuSharing,
   );
   const policy = dice.of([...drawn, RESTLESS]);
   const replicas = policy.replicated ? dice.of([1, 3, 3, 5]) : 1;

@@ -45,14 +45,14 @@ import {
 import { configLayers } from '../run-flags.ts';
 import { startProgress } from '../text/progress.ts';
 import { modelSizeText, modelSizeWarning } from '../trace/model-size.ts';
-import { ampleHosts, clusterOptions, serversText } from '../trace/site.ts';
+import { clusterOptions, serversText } from '../trace/site.ts';
 import { loadSource, type SourcedTrace, sourceOf } from '../trace/source.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const POLICIES = 'auto,culling,culling-saved,reservation,notebookos,plain-sharing';
 /** Further alternatives for a log of batch jobs. They can spread a job over several servers. */
-const JOB_POLICIES = 'batch-fcfs';
+const JOB_POLICIES = 'batch-easy,batch-fcfs';
 const DAILY_WAIT_MINUTES = 5;
 const TARGET: Target = { ...parseTarget('delay.p99<30s'), dailyWaitMinutes: DAILY_WAIT_MINUTES };
 const MIN_OTHER_SHARE = 0.05;
@@ -78,11 +78,7 @@ export async function planFromExports(given: Arguments): Promise<void> {
   const known = clusterOptions(loaded, layers);
   const owned = demandHosts(known);
   const { trace, cpuWork } = withoutCpuWork(loaded.trace);
-  const config = {
-    ...SCENARIOS.fixed,
-    ...known,
-    ...(!chosen.hostTypes && ampleHosts(known, trace)),
-  };
+  const config = { ...SCENARIOS.fixed, ...known };
   const isJobLog = jobNames(trace) !== undefined;
   const names = commaList(
     'policies',

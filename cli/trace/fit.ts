@@ -1,5 +1,6 @@
 import type { HostType, PartialConfig } from '../../core/config/options.ts';
 import { batchFcfs } from '../../core/policies/batch-fcfs.ts';
+import { withAmpleHosts } from '../../sim/ample-hosts.ts';
 import { fitToCluster } from '../../sim/fit.ts';
 import { configFor, resolvePolicy } from '../../sim/policy-file.ts';
 import type { CheckedCluster } from '../../traces/inspect/check.ts';
@@ -24,6 +25,8 @@ export async function fitAsInRun(given: Arguments): Promise<NonNullable<CheckedC
   const name = textOf(given, 'policy');
   const policy = name === undefined ? batchFcfs : (await resolvePolicy(name)).policy;
   const layers = await configLayers(given);
-  return ({ trace, hostTypes }, notes) =>
-    fitToCluster(trace, policy, configFor(policy, recordedHosts(hostTypes), ...layers), notes);
+  return ({ trace, hostTypes }, notes) => {
+    const config = configFor(policy, recordedHosts(hostTypes), ...layers);
+    return fitToCluster(trace, policy, withAmpleHosts(config, trace), notes);
+  };
 }

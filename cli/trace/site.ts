@@ -1,8 +1,8 @@
-import { isDeepStrictEqual } from 'node:util';
-import { hostTypesOf, resolveConfig } from '../../core/config/config.ts';
+import { resolveConfig } from '../../core/config/config.ts';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { counted } from '../../core/text.ts';
 import { serverOptions } from '../../experiments/capacity/site-plan.ts';
+import { ampleHostTypes } from '../../sim/ample-hosts.ts';
 import { mergeOptions } from '../../sim/run-config.ts';
 import type { Site } from '../../traces/formats/site.ts';
 import type { Trace } from '../../traces/native/trace.ts';
@@ -19,7 +19,7 @@ export function clusterOptions(
 ): PartialConfig {
   const chosen = mergeOptions(recordedOn, ...layers);
   const options = siteConfig(site, chosen);
-  if (site === undefined || chosen.hostTypes !== undefined) return options;
+  if (chosen.hostTypes !== undefined) return options;
   return { ...options, ...ampleHosts(options, trace) };
 }
 
@@ -36,25 +36,10 @@ function siteConfig(site: Site | undefined, chosen: PartialConfig): PartialConfi
   };
 }
 
-/**
- * Enlarges the cores and memory of the host types until only GPUs limit this trace. Returns {} if
- * the hosts are large enough already. A site's logs do not give its servers' cores and memory, but
- * the servers were evidently large enough to run the work.
- */
-export function ampleHosts(config: PartialConfig, { shapes }: Trace): PartialConfig {
-  const perGpu = (key: 'cpuMillis' | 'memoryMb'): number =>
-    shapes.reduce(
-      (max, each) =>
-        Math.max(max, each.gpuMillis && Math.ceil((1000 * each[key]) / each.gpuMillis)),
-      0,
-    );
-  const usual = hostTypesOf(resolveConfig(config, { hosts: 1_000_000 }));
-  const hostTypes = usual.map((type) => ({
-    ...type,
-    cpuMillis: Math.max(type.cpuMillis, type.gpus * perGpu('cpuMillis')),
-    memoryMb: Math.max(type.memoryMb, type.gpus * perGpu('memoryMb')),
-  }));
-  return isDeepStrictEqual(hostTypes, usual) ? {} : { hostTypes };
+/** The host types of `config`, enlarged until only GPUs limit this trace; {} if they suffice. */
+function ampleHosts(config: PartialConfig, trace: Trace): PartialConfig {
+  const hostTypes = ampleHostTypes(resolveConfig(config), trace);
+  return hostTypes === undefined ? {} : { hostTypes };
 }
 
 /** Describes servers by their GPUs: "3 servers of 4 GPUs and 1 server of 2 GPUs". */

@@ -1,6 +1,5 @@
 import { NbosError } from '../errors.ts';
 import { startEstimateMs } from '../gpus/own-gpu.ts';
-import { admitsExecution } from '../hosts/admission.ts';
 import { ahead } from '../policies/ahead.ts';
 import { shared } from '../policies/shared.ts';
 import type { GpuOffer, GpuRequest, TargetRequest } from '../policies/views.ts';
@@ -69,12 +68,12 @@ export function askTarget(
  */
 export function askPlace(
   state: State,
-  session: Session,
   execution: Execution,
+  admits: (host: Host) => boolean,
 ): { host: Host; devices: number } | 'wait' | undefined {
   const { place } = state.policy;
   if (place === undefined) return undefined;
-  const ids = state.up.filter((id) => admitsExecution(state, state.hosts[id]!, session, execution));
+  const ids = state.up.filter((id) => admits(state.hosts[id]!));
   if (ids.length === 0) return undefined;
   const view = clusterView(state, place);
   const chosen = place(hostViews(state, ids, place), viewOf(execution), view, state.policyState);

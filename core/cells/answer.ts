@@ -20,6 +20,8 @@ const REASON_WEIGHT: readonly Reason[] = [
   'waited-for-own-card',
   'migrated',
   'waited-for-gpus',
+  'waited-for-cores',
+  'waited-for-ram',
   'waited-for-quota',
   'scaled-out',
   'needed-gpus',

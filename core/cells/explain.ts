@@ -2,6 +2,7 @@ import { reportWait } from '../allocation/wait-report.ts';
 import { sharesGpu } from '../gpus/choice.ts';
 import { shutOut } from '../gpus/own-gpu.ts';
 import { refusalOf } from '../hosts/admission.ts';
+import { delaysStart, protectedStart } from '../hosts/backfill.ts';
 import { shareOf } from '../hosts/spread.ts';
 import type { Refusal } from '../reasons.ts';
 import type { Execution } from '../state/execution.ts';
@@ -28,14 +29,20 @@ export function explainRefusals(state: State, execution: Execution): void {
   // A gang (a job that spans hosts) can use any host with room for one GPU's share of the job.
   const asked = isGang ? { ...execution, need: shareOf(execution.need, 1) } : execution;
   const could = isGang ? 'could serve a part of it' : 'could serve it';
+  const start = protectedStart(state, execution);
   for (const host of state.hosts) {
     if (host.state === 'gone') continue;
     const replica = session.replicas.find((each) => each.host === host.id);
     const holds = replica !== undefined;
     const asMigration = keepsKernels && !holds;
     if (asMigration && !state.policy.migrates) continue;
-    const refusal =
+    let refusal =
       refusalOf(state, host, session, asked, asMigration) ?? refusalOfGpus(state, replica, asked);
+    if (
+      refusal === null &&
+      delaysStart(state, start, execution, [{ host: host.id, need: asked.need }])
+    )
+      refusal = 'would-delay';
     const detail = `${holds ? 'replica' : 'host'}: ${refusal ?? could}`;
     fact(state, 'refuse', host.id, session.id, execution.cell, host.idle.gpuMillis, detail);
   }

@@ -1,3 +1,4 @@
+import { delaysStart, protectedStart } from '../hosts/backfill.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { idleRoom, pack, shareOf } from '../hosts/spread.ts';
@@ -5,7 +6,7 @@ import { type Execution, enterStep, STEP } from '../state/execution.ts';
 import { allocateParts } from '../state/ledger.ts';
 import type { Session } from '../state/session.ts';
 import type { State } from '../state/state.ts';
-import type { Served } from '../state/wait-queue.ts';
+import { type Served, tooLong, type WaitClass } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { beginRun } from './run.ts';
 
@@ -19,7 +20,12 @@ const ATTEMPTS_PER_PART = 1 << 16;
  * Tries once to give a multi-host job (a gang) its GPUs, with a container on each host. The job
  * gets all its GPUs or none, so it never holds some while it waits for others.
  */
-export function serveGang(state: State, session: Session, gang: Execution): Served {
+export function serveGang(
+  state: State,
+  session: Session,
+  gang: Execution,
+  group: WaitClass | null,
+): Served {
   const rooms = state.up.map((id) => idleRoom(state, gang, state.hosts[id]!));
   const taken = pack(state, gang, rooms);
   if (taken === undefined) return session.avoided.length > 0 ? 'blocked-self' : 'blocked-class';
@@ -27,6 +33,8 @@ export function serveGang(state: State, session: Session, gang: Execution): Serv
     const need = shareOf(gang.need, gpus);
     return { host: host.id, need, container: -1, devices: 0, sharedDevice: -1 };
   });
+  if (delaysStart(state, protectedStart(state, gang), gang, parts))
+    return session.avoided.length > 0 ? 'blocked-self' : tooLong(gang, group);
   allocateParts(state, gang, parts);
   let isStarting = false;
   for (const [index, part] of parts.entries()) {

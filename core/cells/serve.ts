@@ -5,6 +5,7 @@ import { migrationAt } from '../allocation/shared-gpus.ts';
 import { planMigration } from '../allocation/whole-gpus.ts';
 import { askPlace, askTarget } from '../asking/choices.ts';
 import { admitsExecution, admitsMigration, chooseHost, isBarredFrom } from '../hosts/admission.ts';
+import { delaysStart, protectedStart } from '../hosts/backfill.ts';
 import { placeContainer, startContainer } from '../hosts/containers.ts';
 import { obtainContainer } from '../hosts/pool.ts';
 import { maxClaimed } from '../hosts/subscription.ts';
@@ -17,7 +18,7 @@ import type { Plan } from '../state/plan.ts';
 import { fitsIn } from '../state/resources.ts';
 import { avoidsHosts, isUsable, type Session } from '../state/session.ts';
 import { fact, type State } from '../state/state.ts';
-import type { Served, WaitClass } from '../state/wait-queue.ts';
+import { type Served, tooLong, type WaitClass } from '../state/wait-queue.ts';
 import { noteReason } from './answer.ts';
 import { serveGang } from './gang.ts';
 import { isDueOnHostOf, noteWait } from './retries.ts';
@@ -37,8 +38,8 @@ export function serve(
 ): Served {
   const session = state.sessions[execution.session]!;
   if (execution.state === 'suspended') return serveOnKernel(state, session, execution, only, group);
-  if (execution.parts !== undefined) return serveGang(state, session, execution);
-  if (!state.keepsKernels) return serveInContainer(state, session, execution, only);
+  if (execution.parts !== undefined) return serveGang(state, session, execution, group);
+  if (!state.keepsKernels) return serveInContainer(state, session, execution, only, group);
   if (!isUsable(session)) return 'blocked-self';
   if (state.reserves) {
     const replica = session.replicas[0]!;
@@ -185,28 +186,42 @@ function serveInContainer(
   session: Session,
   execution: Execution,
   only: Host | null,
+  group: WaitClass | null,
 ): Served {
-  if (only !== null && !admitsExecution(state, only, session, execution)) return 'blocked-self';
+  const { need } = execution;
+  // Working out the first job's start is costly, and of no use while no host has room.
+  const isWorthAsking = state.policy.backfills === true && state.index.mayFit(need);
+  const promised = isWorthAsking ? protectedStart(state, execution) : undefined;
+  let wouldDelay = false;
+  const accept = (host: Host): boolean => {
+    if (!admitsExecution(state, host, session, execution)) return false;
+    if (
+      promised === undefined ||
+      !delaysStart(state, promised, execution, [{ host: host.id, need }])
+    )
+      return true;
+    wouldDelay = true;
+    return false;
+  };
+  if (only !== null && !accept(only)) return 'blocked-self';
   const attempt = execution.attempt + execution.suspensions;
-  const chosen = askPlace(state, session, execution);
+  const chosen = askPlace(state, execution, accept);
   if (chosen === 'wait') return 'blocked-self';
   const host =
     chosen?.host ??
     only ??
     chooseHost(state, session, {
-      query: {
-        need: execution.need,
-        accept: (candidate) => admitsExecution(state, candidate, session, execution),
-        claim: 0,
-        maxClaimed: Number.POSITIVE_INFINITY,
-      },
+      query: { need, accept, claim: 0, maxClaimed: Number.POSITIVE_INFINITY },
       commits: true,
       gpuMillis: execution.need.gpuMillis,
       session: execution.session,
       replica: execution.cell,
       attempt,
     });
-  if (host === undefined) return avoidsHosts(session) ? 'blocked-self' : 'blocked-class';
+  if (host === undefined) {
+    if (avoidsHosts(session)) return 'blocked-self';
+    return wouldDelay ? tooLong(execution, group) : 'blocked-class';
+  }
   allocate(state, execution, host, chosen?.devices);
   const { container, start } = obtainContainer(state, host, session.id, 'execution');
   container.execution = execution.slot;

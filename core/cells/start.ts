@@ -56,7 +56,9 @@ export function startCells(state: State): void {
   const hasRoom = state.queue.size > 0 && (hosts.length > 0 || marks.moves);
   // Update reservations first, because a reservation that ends frees its host for the queue.
   if (hasRoom && !state.takesTurns) reserveForOldest(state, hosts);
-  const only = hosts.length === 1 && !marks.moves ? state.hosts[hosts[0]!]! : null;
+  // With backfilling, a change on one host can move the first job's start, and so open other hosts.
+  const isLocal = hosts.length === 1 && !marks.moves && state.policy.backfills !== true;
+  const only = isLocal ? state.hosts[hosts[0]!]! : null;
   const freed = marks.freedGpus;
   while (hosts.length > 0) hosts.pop();
   marks.freedGpus = 0;

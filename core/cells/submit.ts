@@ -10,7 +10,7 @@ import {
   STEP,
 } from '../state/execution.ts';
 import { release } from '../state/ledger.ts';
-import { markCell } from '../state/marks.ts';
+import { markCell, markClaims } from '../state/marks.ts';
 import type { Session } from '../state/session.ts';
 import { newTurn } from '../state/share.ts';
 import { removeFrom, type State } from '../state/state.ts';
@@ -82,6 +82,8 @@ function waitingCell(state: State, session: Session, cell: number): Execution | 
 /** Releases the resources taken for a cell that has not started. A migration still completes. */
 function withdraw(state: State, session: Session, execution: Execution): void {
   if (execution.state === 'gpu-wait') stopWaiting(state, execution);
+  // Jobs that would have delayed this one may now start.
+  if (state.policy.backfills) markClaims(state);
   if (execution.state !== 'container-wait') return;
   stopOtherParts(state, execution, execution.container);
   release(state, execution);

@@ -18,6 +18,7 @@ import { fitsIn, maxOf } from '../state/resources.ts';
 import { fact, type State } from '../state/state.ts';
 import { noteReason, reject } from './answer.ts';
 import { reserveForGang, withdrawRivalReservations } from './gang-waiting.ts';
+import { shortageOf } from './shortage.ts';
 
 /** The bounded queue of cells that no host can serve now. */
 
@@ -34,7 +35,7 @@ export function startWaiting(state: State, execution: Execution): void {
   state.queue.add(execution);
   const session = state.sessions[execution.session]!;
   const gpuMs = ownGpuWaitMs(state, session, execution);
-  noteReason(execution, gpuMs > 0 ? 'waited-for-own-card' : 'waited-for-gpus');
+  noteReason(execution, gpuMs > 0 ? 'waited-for-own-card' : shortageOf(state, execution));
   if (gpuMs > 0) {
     execution.awaitedOwnCard = true;
     const at = state.now + gpuMs;

@@ -439,7 +439,12 @@ export const ahead = {
     if (idleMs > AT_ONCE_MS) learnt.cells[classOf(idleMs, isFirst)]!++;
     // A cell that was late for lack of GPUs lowers the price of idle hosts, and any other cell
     // raises it. More hosts would not shorten the time to load or move a model.
-    const lackedGpus = reason === 'scaled-out' || reason === 'waited-for-gpus';
+    const lackedGpus = [
+      'scaled-out',
+      'waited-for-gpus',
+      'waited-for-cores',
+      'waited-for-ram',
+    ].includes(reason);
     const isLate = lackedGpus && delayMs - ownDelayMs > targetDelayMs!;
     // While a slow host boots, one GPU shortage delays many cells. So with slow hosts, a single
     // late cell counts less in learning how many spare hosts to keep (`logPrice`).

@@ -1,4 +1,5 @@
 import { ahead } from './ahead.ts';
+import { batchEasy } from './batch-easy.ts';
 import { batchFcfs } from './batch-fcfs.ts';
 import { culling } from './culling.ts';
 import { cullingSaved } from './culling-saved.ts';
@@ -24,4 +25,5 @@ export const POLICIES: Readonly<Record<string, Policy>> = {
   [cullingSaved.name]: cullingSaved,
   [shared.name]: shared,
   [plainSharing.name]: plainSharing,
+  [batchEasy.name]: batchEasy,
 };

@@ -174,6 +174,11 @@ export interface PolicyParts {
    * `queueOrder=fair`.
    */
   readonly takesTurns?: boolean;
+  /**
+   * Whether a cell may overtake the first waiting cell only if, by `expectedMs`, it does not delay
+   * that cell. Only for a policy with a container for each cell.
+   */
+  readonly backfills?: boolean;
   /** Period of `onTimer`, ms. */
   readonly everyMs?: number;
   /** Called every `everyMs` while work runs or waits; returns what to do. */

@@ -250,6 +250,20 @@ function merged(
   return all;
 }
 
+/**
+ * The outcome for a job that would delay the first waiting one. Makes the current pass, if any,
+ * skip the next jobs of its class that are no shorter, since they would too.
+ */
+export function tooLong({ expectedMs, servedMs }: Execution, group: WaitClass | null): Served {
+  if (group === null || expectedMs < 0) return 'blocked-self';
+  const { entries } = group;
+  for (; group.cursor + 1 < entries.length; group.cursor++) {
+    const next = entries[group.cursor + 1]!;
+    if (next.reserved.length > 0 || next.expectedMs - next.servedMs < expectedMs - servedMs) break;
+  }
+  return 'blocked-self';
+}
+
 function classKey(execution: Execution): string {
   const { gpuMillis, cpuMillis, memoryMb, vramMb } = execution.need;
   return `${gpuMillis},${cpuMillis},${memoryMb},${vramMb},${execution.gpuType}`;

@@ -37,6 +37,7 @@ const LABELS = new Map([
   ['fair', 'Whole GPUs in turns (policy fair)'],
   ['shared', 'NotebookOS'],
   ['plain-sharing', 'Plain sharing'],
+  ['batch-easy', 'A batch queue with backfilling (policy batch-easy)'],
   ['batch-fcfs', 'A batch queue (policy batch-fcfs)'],
   ['culling', 'Stopping idle notebooks'],
   ['culling-saved', 'Saving and stopping idle notebooks'],

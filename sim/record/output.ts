@@ -29,6 +29,8 @@ export interface OutputOptions {
 /** Writes one run's reports to its output folder. Does nothing if the option `out` is not set. */
 export class Output {
   private readonly options: OutputOptions;
+  /** the configuration that is simulated, whose hosts may be larger than those of `options` */
+  private config: Config;
   private readonly wanted: ReadonlySet<ReportName>;
   private readonly folder: RunFolder | undefined;
   private streams: CsvWriter[] = [];
@@ -36,6 +38,7 @@ export class Output {
   /** @throws NbosError file-exists, file-unwritable */
   constructor(options: OutputOptions) {
     this.options = options;
+    this.config = options.config;
     this.wanted = new Set(options.reports ?? DEFAULT_REPORTS);
     if (options.out === undefined) return;
     this.folder = RunFolder.create(options.out, { replace: options.replace ?? false });
@@ -47,6 +50,7 @@ export class Output {
 
   /** Opens the reports that are written while the run goes on. */
   open(config: Config, oracle: Oracle, traceEndMs: number): RecorderTargets {
+    this.config = config;
     const cells = this.csv('cells.csv');
     const events = this.csv('events.csv');
     const rows = this.csv('timeline.csv');
@@ -69,7 +73,7 @@ export class Output {
 
   /** Writes run.json, which makes the folder a finished run. */
   finish(outcome: Readonly<Record<string, unknown>>): void {
-    const { trace, policy, config, provenance } = this.options;
+    const { trace, policy, provenance } = this.options;
     this.folder?.finish({
       ...provenance,
       trace: {
@@ -79,7 +83,7 @@ export class Output {
         originMs: trace.originMs,
       },
       policy: policy.name,
-      config,
+      config: this.config,
       reports: [...this.wanted],
       ...outcome,
     });

@@ -205,8 +205,11 @@ test('trace check refuses what simulate refuses: cores, GPU types, and hosts of 
       return ['trace', 'check', 'jobs.csv', '--columns', columns, ...more];
     };
     const failure = async (words: string[]) => (await nbosHere(words, dir)).stderr;
-    assert.match(await failure(check('0,3600,8,128,')), /^trace-oversize: .* 128 cores/);
-    assert.match(await works(check('0,3600,8,128,', '--gpus-per-host', '16'), dir), ': usable');
+    assert.match(await works(check('0,3600,8,128,'), dir), ': usable');
+    const hostTypes = [{ name: 'small', gpus: 8, cpuMillis: 64_000 }];
+    writeFileSync(join(dir, 'hosts.json'), JSON.stringify({ hostTypes }));
+    const described = check('0,3600,8,128,', '--config', 'hosts.json');
+    assert.match(await failure(described), /^trace-oversize: .* 128 cores/);
     assert.match(await failure(check('0,3600,1,4,H100')), /100 % of the GPU-hours .* never run/);
     assert.match(await works(check('0,3600,16,4,'), dir), 'warning: spread: ');
     const kernel = check('0,3600,16,4,', '--policy', 'notebookos');

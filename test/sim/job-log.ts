@@ -35,13 +35,18 @@ export function csvOfJobs(jobs: readonly Job[]): string {
   return `job_id,user,num_gpu,submit_time,duration\n${rows.join('')}`;
 }
 
-/** A trace with one session for each job, whose id is the job's index. */
+/** Sessions that start at once are ordered by their ids, as text. */
+export function jobId(index: number): string {
+  return String(index).padStart(7, '0');
+}
+
+/** A trace with one session for each job, named by `jobId`. */
 export function traceOfJobs(jobs: readonly Job[]): Trace {
   const builder = new TraceBuilder();
   for (const [id, { user, gpus, submitS, runS }] of jobs.entries()) {
     const submitMs = 1000 * submitS;
     const durationMs = 1000 * runS;
-    const about = { id: String(id), user, startMs: submitMs, endMs: submitMs + durationMs };
+    const about = { id: jobId(id), user, startMs: submitMs, endMs: submitMs + durationMs };
     const shape = { gpuMillis: 1000 * gpus, cpuMillis: 0, memoryMb: 0, vramMb: 0 };
     builder.addCell({ session: builder.addSession(about), submitMs, durationMs, shape });
   }
