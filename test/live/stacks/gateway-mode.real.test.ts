@@ -218,7 +218,7 @@ testWithPart(test, missingKernel || missingDebianJupyter, 'notebook 6.4 of Debia
 testWithPart(
   test,
   missingKernel || missingJupyter,
-  'a notebook keeps its variables when its Jupyter server ends, and when that is killed',
+  'variables return by %undo after a Jupyter server ends, and stay if it is killed',
   async () => {
     const between = new Between(JUPYTER_PYTHON, 'jupyter_server', await freePort());
     try {
@@ -231,6 +231,8 @@ testWithPart(
       assert.equal((await system.status()).kernels, [], 'shut down for all who look');
       const second = await between.open('a.ipynb');
       assert.is(second.id, first.id);
+      assert.match((await second.client.run('x')).text, /NameError/);
+      await second.client.run('%undo shutdown-1');
       const { text } = await second.client.run('x += 1; print(x)');
       assert.match(text, /42\n$/);
       second.client.close(true);

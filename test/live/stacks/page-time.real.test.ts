@@ -62,7 +62,7 @@ testWithPart(
       // What was before is still there: both cells are in the chart.
       await page.getByLabel('the policy were').selectOption('reservation');
       await page.getByRole('button', { name: 'Simulate', exact: true }).click();
-      await page.getByText(/Recorded: .*, 2 cells answered/).waitFor();
+      await page.getByRole('row', { name: 'cells completed 2 2' }).waitFor();
     } finally {
       await browser.close();
       await system.stop();

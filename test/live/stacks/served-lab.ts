@@ -200,7 +200,7 @@ check('the trash is shown, restores a file, and is emptied', async () => {
   await ann.getByRole('button', { name: 'Empty the trash' }).click();
   await ann.getByRole('button', { name: 'Delete permanently' }).click();
   assert.is((await emptied).status(), 204);
-  assert.equal(await (await ann.request.get(`${site.url}/nbos/trash`)).json(), []);
+  assert.equal(await ann.evaluate(`fetch('${site.url}/nbos/trash').then((r) => r.json())`), []);
 });
 
 check("the home page has the user's own work, and the dashboard behind a switch", async () => {

@@ -4,12 +4,12 @@ import io
 import sys
 from typing import Any
 
-from ..buffers.memory import owner_of
+from ..buffers.memory import PICKLE_PROTOCOL, owner_of
 from ..kernel import INLINE_BYTES
 from ..naming import is_plain, loaded
 from ..pickling.calls import Call, with_attributes
 from ..pickling.ended import ends_when, reduce_ended
-from ..pickling.whole import reduce_whole
+from ..pickling.whole import reduce_whole, with_left_out
 from ..support import ABSENT, adapter, place, reduces
 
 # Arrow buffers are saved as they are if they exceed the column's data by at most this factor.
@@ -61,7 +61,12 @@ def reduce_index(pickler, index):
 def reduce_frame(pickler, frame):
     # One list for all frames, part of the state of each.
     pickler.run.frozen.add(id(type(frame)._metadata))
-    return NotImplemented
+    # pandas leaves out what the user has attached, as with `frame.name = 'train'`.
+    attached = {key: value for key, value in vars(frame).items()
+                if key[:1] != '_' and not hasattr(type(frame), key)}
+    if not attached:
+        return NotImplemented
+    return with_left_out(pickler, frame, frame.__reduce_ex__(PICKLE_PROTOCOL), attached)
 
 
 @adapter('pandas-options')

@@ -8,6 +8,8 @@ import io
 import pickle
 import sys
 
+from ..pickling.shared_nans import nan_owner
+
 # Kinds of witness.py whose objects can be filled anew.
 PATCHED_KINDS = ('object', 'list', 'dict')
 DATA = frozenset((int, float, complex, bool, str, bytes, type(None)))
@@ -71,6 +73,8 @@ class PatchPickler(pickle.Pickler):
         self.places = places
 
     def persistent_id(self, obj):
+        if nan_owner(obj):
+            raise Unpatchable('a shared NaN')
         return self.places.get(id(obj))
 
 

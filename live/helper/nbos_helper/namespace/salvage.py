@@ -18,6 +18,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ..naming import is_of_library, module_names
+from ..pickling.shared_nans import nan_of
 
 FUNCTIONS = (types.FunctionType, types.BuiltinFunctionType)
 
@@ -60,6 +61,7 @@ class Salvager(pickle._Unpickler):
     def __init__(self, body: bytes, buffers: list, find_class: Callable) -> None:
         super().__init__(io.BytesIO(body), buffers=buffers)
         self.find_class = find_class
+        self.persistent_load = nan_of
         # Objects that were created, but did not get their state.
         self.incomplete: list = []
         # The failed calls of state setters, each with the object and its state.

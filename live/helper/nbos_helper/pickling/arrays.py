@@ -41,7 +41,9 @@ def reduce_array(pickler, array):
     if cls is not numpy.ndarray:
         if cls is numpy.memmap and array.filename is not None and owner is array:
             return reduce_memmap(pickler, array)
-        if '__reduce__' in own_methods(numpy, cls) or '__setstate__' in own_methods(numpy, cls):
+        # A masked array's own pickle would copy shared memory, and forget a hard mask.
+        is_masked = cls is getattr(sys.modules.get('numpy.ma'), 'MaskedArray', None)
+        if not is_masked and not own_methods(numpy, cls).isdisjoint(('__reduce__', '__setstate__')):
             require_memory(array.nbytes)
             # One that only says that it does not support pickling is taken as any other.
             with contextlib.suppress(NotImplementedError):
@@ -56,6 +58,14 @@ def reduce_array(pickler, array):
     if is_array_of_addresses(array if cls is numpy.ndarray else numpy.asarray(array)):
         pickler.findings.remarks.append(HOLDS_ID)
     return reduce_array_owner(numpy, pickler, array, cls)
+
+
+def reduce_record(pickler, record):
+    """One item of a structured array still shows that array's memory."""
+    pickler.run.frozen.add(id(record))
+    if record.base is not None and record.flags.writeable and record.dtype.names:
+        pickler.findings.remarks.append(BORROWED)
+    return NotImplemented
 
 
 def is_borrowed(array) -> bool:

@@ -3,6 +3,8 @@
 import pickle
 from typing import Any
 
+from .shared_nans import nan_of
+
 # (module, name) → the module that has the name now. Importing NumPy 1 adds warning filters for some
 # of these classes, so nearly every state that was saved with NumPy 1 refers to them.
 MOVED = {
@@ -14,6 +16,9 @@ MOVED = {
 
 
 class MovedNamesUnpickler(pickle.Unpickler):
+    def persistent_load(self, pid: str) -> float:
+        return nan_of(pid)
+
     def find_class(self, module: str, name: str) -> Any:
         try:
             return super().find_class(module, name)

@@ -19,6 +19,7 @@ import types
 from .addresses import HOLDS_ID, has_address
 from .made_again import leave_in_library, plain_reduction
 from .memo import Memo
+from .shared_nans import NAN_IN_PICKLE, nan_owner
 from ..budget import BUDGET
 from ..buffers.memory import PICKLE_PROTOCOL
 from ..cgroups import host_room
@@ -209,10 +210,17 @@ class StatePickler(ReducerOverride, pickle.Pickler):
         super().__init__(file, PICKLE_PROTOCOL, buffer_callback=self.findings.buffers.append)
 
 
+class NanPickler(StatePickler):
+    """Slower, and so used only once a pickle has turned out to hold a NaN."""
+
+    persistent_id = staticmethod(nan_owner)
+
+
 class PatientPickler(ReducerOverride, pickle._Pickler):
     """In Python: what fails is taken back to the innermost object that failed."""
 
     careful = True
+    persistent_id = staticmethod(nan_owner)
 
     def __init__(self, run, file, careful=True):
         self.run = run
@@ -339,6 +347,9 @@ def pickle_with(kind, run, items, careful):
     try:
         pickler.dump(items)
         written = file.getvalue()
+        if kind is StatePickler and NAN_IN_PICKLE in written:
+            del written, pickler, file
+            return pickle_with(NanPickler, run, items, careful)
         if has_address(written):
             pickler.findings.remarks.append(HOLDS_ID)
         if SET_IN_PICKLE in written or FROZENSET_IN_PICKLE in written:
@@ -349,7 +360,7 @@ def pickle_with(kind, run, items, careful):
     finally:
         run.watch.working = before
     # Plain dicts are not asked about; what only the namespace holds shows that it is inside.
-    if pickler.findings.near_namespace and kind is StatePickler:
+    if pickler.findings.near_namespace and issubclass(kind, StatePickler):
         if Memo(pickler).index_of(run.user_ns) >= 0:
             raise ValueError('the namespace itself is inside')
     return file.getvalue(), pickler

@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Callable
 
 from ..support import ENDED, REDUCERS, entry_for
-from .arrays import reduce_array
+from .arrays import reduce_array, reduce_record
 from .caches import reduce_lru_cache
 from .calls import Call, reduce_call
 from .classes import reduce_class, reduce_class_content, reduce_member
@@ -167,6 +167,7 @@ REDUCERS.update({
     'numpy.random.mtrand.RandomState': reduce_generator,
     'numpy.dtype': share_freely,
     'numpy.generic': share_freely,
+    'numpy.void': reduce_record,
     'torch.dtype': share_freely,
     'torch.device': share_freely,
     'torch.Size': share_freely,

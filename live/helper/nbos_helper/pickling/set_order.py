@@ -45,7 +45,8 @@ def orders_of_sets(memo, remarks, user_ns):
             elements = list(obj)
             if is_hashed_by_address(elements[0]):
                 # Libraries keep such sets inside their objects, and do not depend on the order.
-                if not is_of_library(type(elements[0])) or id(obj) in map(id, list(user_ns.values())):
+                is_named = id(obj) in map(id, list(user_ns.values()))
+                if is_named or not is_of_library(type(elements[0])):
                     remarks.append(ORDER_BY_ADDRESS)
                 continue
             if is_in_order(refilled(elements), elements):

@@ -52,9 +52,12 @@ def reduce_cached_property(pickler, value):
 
 
 def reduce_proxy(pickler, proxy):
-    # dataclasses share one among all their fields
     pickler.run.frozen.add(id(proxy))
-    return types.MappingProxyType, (dict(proxy),)
+    shown = gc.get_referents(proxy)[0]
+    # Dataclasses share one among all their fields, and a class's dict belongs to its class.
+    is_shared = proxy is getattr(sys.modules.get('dataclasses'), '_EMPTY_METADATA', None)
+    is_copied = is_shared or not isinstance(shown, dict) or '__doc__' in shown
+    return types.MappingProxyType, (dict(proxy) if is_copied else shown,)
 
 
 def reduce_view(pickler, view):

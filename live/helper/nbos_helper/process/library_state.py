@@ -92,7 +92,8 @@ def can_hide_state(value: Any, module: str) -> bool:
         return is_of_package(value, module) and has_changing_closure(value)
     is_instance = is_of_package(cls, module) and not issubclass(cls, (type, enum.Enum))
     attributes = namespace_of(value) if is_instance else {}
-    return full_name(cls) in ADVANCING or bool(attributes) and id(attributes) not in LIBRARIES.tables
+    is_unwatched = bool(attributes) and id(attributes) not in LIBRARIES.tables
+    return is_unwatched or full_name(cls) in ADVANCING
 
 
 def is_of_package(definition: Any, module: str) -> bool:

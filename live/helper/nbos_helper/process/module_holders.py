@@ -6,6 +6,7 @@ new one too. A function may also have state of its own, as a decorator that coun
 
 from __future__ import annotations
 
+import ast
 import contextlib
 import dis
 from collections.abc import Iterable, Iterator, Mapping
@@ -13,12 +14,15 @@ from functools import lru_cache, partial, singledispatchmethod
 from types import CodeType, FunctionType, MappingProxyType
 from typing import Any, NamedTuple
 
+from ..cell_names import no_syntax_warnings
 from ..library_tables import namespace_of
 from ..namespace.salvage import can_change
 from ..naming import is_users_module
 
 # Values of these types lose their identity in a pickle, or have it by chance.
 WITHOUT_IDENTITY = frozenset((type(None), bool, int, float))
+LITERAL_PARTS = (ast.Constant, ast.Tuple, ast.Load, ast.UnaryOp, ast.unaryop)
+IMMUTABLE = frozenset((bool, int, float, complex, str, bytes, tuple, frozenset, type(None)))
 MOST_DEPTH = 3
 MOST_ENTRIES = 1_000
 MAX_LAYERS = 8
@@ -31,6 +35,23 @@ class Text(NamedTuple):
 
     checksum: int
     words: frozenset[str]
+    # The parameters and fields whose default is no literal, and may differ at the next import.
+    computed: frozenset[str]
+
+
+def computed_defaults(source: bytes) -> frozenset[str]:
+    defaults: list[tuple[str, ast.expr | None]] = []
+    with contextlib.suppress(SyntaxError, ValueError, RecursionError), no_syntax_warnings():
+        for node in ast.walk(ast.parse(source)):
+            if isinstance(node, ast.arguments):
+                positional = reversed([*node.posonlyargs, *node.args])
+                pairs = [*zip(positional, reversed(node.defaults)),
+                         *zip(node.kwonlyargs, node.kw_defaults)]
+                defaults += [(parameter.arg, value) for parameter, value in pairs]
+            elif isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name):
+                defaults.append((node.target.id, node.value))
+    return frozenset(name for name, value in defaults if value and not all(
+        isinstance(each, LITERAL_PARTS) for each in ast.walk(value)))
 
 
 def unwrapped(value: Any) -> Any:
@@ -154,7 +175,8 @@ def state_of(value: Any, text: Text) -> Iterator[tuple[str, object]]:
         tables = {
             'cell': changing_cells(function),
             f'default-{text.checksum}': {
-                name: each for name, each in defaults.items() if can_change(each)},
+                name: each for name, each in defaults.items()
+                if can_change(each) or name in text.computed and type(each) in IMMUTABLE},
             'attribute': {name: each for name, each in vars(function).items() if name[:2] != '__'
                           and (name in text.words or name in function.__code__.co_names)},
         }

@@ -30,7 +30,8 @@ from ..pickling.caches import is_data
 from ..pickling.made_again import Plain
 from .ambient import START
 from .module_holders import (
-    MAX_LAYERS, STATE, Text, cache_of, dispatcher_of, enclosed_by, state_of, stateful_closures,
+    MAX_LAYERS, STATE, Text, cache_of, computed_defaults, dispatcher_of, enclosed_by, state_of,
+    stateful_closures,
 )
 from .portable import CODE, module_of
 
@@ -190,7 +191,8 @@ def text_of(name: str) -> Text:
     with contextlib.suppress(OSError), open(module_names(sys.modules[name])['__file__'], 'rb') as f:
         content = f.read()
     words = set(re.findall(r'\w+', content.decode(errors='ignore')))
-    return Text(zlib.crc32(content), frozenset(map(sys.intern, words)))
+    interned = frozenset(map(sys.intern, words))
+    return Text(zlib.crc32(content), interned, computed_defaults(content))
 
 
 def note_imports(is_renewed: bool = False) -> None:

@@ -29,6 +29,7 @@ from ..pickling.ended import has_ended
 from ..pickling.refused import refusal_of
 from ..pickling.side_effects import PICKLING_METHODS
 from ..pickling.tensors import is_plain_tensor
+from ..pickling.values import GLOBAL_GENERATORS
 from ..pickling.whole import KEEP_ALL, SCALARS
 from ..support import COMPARED, ENDED, REDUCERS, TRANSIENT, entry_for
 
@@ -262,6 +263,13 @@ def state_reader(state_of: Callable[[Any], Any]) -> Callable[[Any], Shape]:
     return lambda obj: Shape('', {'.state': state_of(obj)}, 'instance', is_rebuilt=True)
 
 
+def generator_reader(state_of: Callable[[Any], Any]) -> Callable[[Any], Shape | None]:
+    """A global generator is no part of the variable that refers to it, as `shuffle` does."""
+    read = state_reader(state_of)
+    return lambda obj: None if any(getattr(sys.modules.get(module), name, None) is obj
+                                   for module, name in GLOBAL_GENERATORS) else read(obj)
+
+
 def fields_reader(*names: str) -> Callable[[Any], Shape]:
     return lambda obj: Shape('', {f'.{name}': getattr(obj, name) for name in names})
 
@@ -295,10 +303,10 @@ WHOLE_READERS: dict[str, Callable[[Any], Shape | None]] = {
     # A finished task is loaded as a future.
     '_asyncio.Future': lambda future: None,
     'builtins.module': lambda module: Shape(),
-    'random.Random': state_reader(random.Random.getstate),
+    'random.Random': generator_reader(random.Random.getstate),
     'numpy.ndarray': array_shape,
     'numpy.random._generator.Generator': state_reader(lambda obj: obj.bit_generator.state),
-    'numpy.random.mtrand.RandomState': state_reader(lambda obj: obj.get_state(legacy=False)),
+    'numpy.random.mtrand.RandomState': generator_reader(lambda obj: obj.get_state(legacy=False)),
     # A variable that a traced function created is loaded as an ordinary variable.
     'tensorflow.python.ops.variables.Variable': lambda variable: None,
     'torch.Tensor': tensor_shape,
