@@ -59,7 +59,7 @@ testWithPart(
       await page.getByText('The gateway is not responding').waitFor({ state: 'hidden' });
       await loaded;
       await (await system.client(id)).run('time.sleep(0)');
-      // What was before is still there: both cells are in the chart.
+      // What was before is still there: both cells are in the what-if.
       await page.getByLabel('the policy were').selectOption('reservation');
       await page.getByRole('button', { name: 'Simulate', exact: true }).click();
       await page.getByRole('row', { name: 'cells completed 2 2' }).waitFor();
