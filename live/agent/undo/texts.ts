@@ -25,6 +25,10 @@ export const USAGE = `%undo               restore the variables as they were bef
 %states drop NAME   drop a named state
 %states clear       drop all states, also the named ones`;
 
+/** The id of the saved hashes of the user's modules, which a state has only if it uses some. */
+const OWN_MODULES = 'ambient:own-modules';
+const TODAYS_CODE = 'Your own modules keep any edits that you have made since then.';
+
 /** The output of `%states`: a table of the states to which the kernel can return. */
 export function statesText({ history, condition }: KernelLog): string {
   const { states, head, limits, bytes } = history;
@@ -89,6 +93,7 @@ export function undoneText(
       'Open again with their newer content (plain files write on from their old position)',
       writtenFiles(delta.units),
     ),
+    ...(target.isBeforeRestart && target.units.has(OWN_MODULES) ? [TODAYS_CODE] : []),
     ...(replacesProcesses ? ['They are in a new process.'] : []),
     'Files, installed packages and network effects are not undone.' +
       (isFinal ? '' : ` To return: %undo ${log.history.head.count}`),

@@ -76,7 +76,7 @@ for (const hosts of ['1', '3'])
         assert.match(await run("print('other' in dir())"), /%undo shutdown-2.*\nFalse$/);
         assert.match(await run('%undo shutdown-2'), 'as they were before the shutdown');
         assert.is(await run('print(other)'), '2');
-        assert.match(await run('%undo shutdown-1'), 'model');
+        assert.match(await run('%undo shutdown-1'), /model.*modules keep any edits/s);
         assert.match(await run("print(model, 'other' in dir())"), /^\[0\.1\] False$/m);
       }),
   );

@@ -55,7 +55,7 @@ WORTH = re.compile(
     r'|(?:set|use|regist|able|install|reload|switch|activate|patch|config|option|extension|monkey'
     r'|[iI]nit|seed|srand|load_|del_|notebook|pandas|apply|append|extend|insert|add|update|remove|clear|pop'
     r'|discard|pickle|capture|magic|delattr|vars|sql|execute|connect)\w*\(|^\s*del '
-    r'|\bos\.(?:open|dup|pipe|memfd_create)\(',
+    r'|\bos\.(?:open|dup|pipe|memfd_create)\(|mkstemp\(',
     re.MULTILINE,
 )
 # What no other connection can read back from the default connection of DuckDB.
@@ -65,7 +65,7 @@ SETS_UP_IN_SQL = re.compile(
 SETS_UP_SQLITE = frozenset(
     'set_authorizer set_progress_handler set_trace_callback setlimit setconfig'.split())
 # Their result is a number that means nothing, or another file, in a new process.
-OPENS_DESCRIPTOR = frozenset('open dup pipe memfd_create'.split())
+OPENS_DESCRIPTOR = frozenset('os.open os.dup os.pipe os.memfd_create tempfile.mkstemp'.split())
 CALLED_NAME = re.compile(r'(?<![\w.])([\w.]+)\(')
 RUN_SCRIPT = re.compile(r'^\s*%run\s.*?(\S+\.py)\b', re.MULTILINE)
 MAX_FUNCTIONS = 50
@@ -179,7 +179,8 @@ def sets_up(call: ast.Call, names: Mapping, is_result_unused: bool) -> bool:
 def is_unreadable_setting(call: ast.Call) -> bool:
     """Whether the call opens a bare file descriptor, or sets SQLite up beyond what is saved."""
     name = getattr(call.func, 'attr', '')
-    if name in OPENS_DESCRIPTOR and ast.unparse(call.func) == f'os.{name}':
+    module = getattr(getattr(call.func, 'value', None), 'id', '')
+    if f'{module}.{name}' in OPENS_DESCRIPTOR:
         return True
     shares_cache = name == 'connect' and 'cache=shared' in ast.unparse(call)
     return 'sqlite3' in sys.modules and (name in SETS_UP_SQLITE or shares_cache)
