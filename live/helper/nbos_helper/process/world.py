@@ -7,14 +7,18 @@ process whose modules have changed on disk is the only faithful copy of its stat
 from __future__ import annotations
 
 import contextlib
+import enum
 import hashlib
 import os
 import platform
+import sys
 from collections.abc import Iterable
+from types import FunctionType
 from typing import Any, NamedTuple
 
 from ..file_identity import changed_files, has_file_returned
 from ..library_tables import LIBRARIES
+from ..naming import module_names
 from ..packages import LOADED_PACKAGES
 from ..pickling.addresses import note_source
 from ..support import ABSENT, adapter
@@ -91,6 +95,7 @@ class Source(NamedTuple):
     run: tuple
     stamp: tuple | None
     digest: str
+    definitions: dict[str, str]
 
 
 def digest_of(path: str) -> str:
@@ -101,9 +106,24 @@ def digest_of(path: str) -> str:
     return ''
 
 
+def definitions_of(name: str) -> dict[str, str]:
+    """What an import of the same file can define differently, by reading a file or a variable.
+
+    These are not saved as variables: which of its `def` statements ran, and its enums' values.
+    """
+    found = {}
+    for key, value in list(module_names(sys.modules.get(name)).items()):
+        if type(value) is FunctionType and value.__code__.co_filename == file_of(name):
+            found[f'{name}:{key}'] = f'{value.__code__.co_firstlineno}'
+        elif issubclass(type(value), enum.EnumMeta) and value.__module__ == name:
+            found[f'{name}:{key}'] = repr([(each.name, each.value) for each in value
+                                           if type(each.value) in (int, float, str)])
+    return found
+
+
 @adapter('own-modules', early=True)
 class Sources:
-    """Each of the user's modules → the hash of its file."""
+    """Each of the user's modules → the hash of its file, and the entries of `definitions_of`."""
 
     here: dict[str, Source] = {}
     # Saved hashes not yet compared with this process's modules. Each save carries them over.
@@ -118,19 +138,35 @@ class Sources:
             # %autoreload begins to watch a module without running it.
             is_same = known and known.run[0] is spec and known.run[1] in (at, None)
             here[name] = known._replace(run=(spec, at)) if known and is_same else Source(
-                (spec, at), stamp_at(file_of(name)), digest_of(file_of(name)))
+                (spec, at), stamp_at(file_of(name)), digest_of(file_of(name)), definitions_of(name))
         Sources.here = here
 
     @staticmethod
     def take() -> dict[str, str] | None:
         Sources.look()
         here = {name: each.digest for name, each in Sources.here.items()}
+        for each in Sources.here.values():
+            here.update(each.definitions)
         return {**here, **Sources.saved} or ABSENT
 
     @staticmethod
     def give(value: dict[str, str]) -> None:
         Sources.saved = dict(value)
         LOADED_WITH_HASH.update(value)
+
+    @staticmethod
+    def take_redefined() -> list[str]:
+        """The definitions that differ although their file does not. Call before `take_edited`."""
+        Sources.look()
+        found = []
+        for key in [key for key in Sources.saved if ':' in key]:
+            name = key.partition(':')[0]
+            if (source := Sources.here.get(name)) is not None:
+                before = Sources.saved.pop(key)
+                is_same_file = Sources.saved.get(name) == source.digest
+                if is_same_file and source.definitions.get(key, before) != before:
+                    found.append(key.replace(':', '.'))
+        return found
 
     @staticmethod
     def take_edited() -> list[str]:
@@ -216,12 +252,13 @@ def has_uncompared() -> bool:
 
 def take_change_notes() -> list[str]:
     """Call before a cell, and after modules that had to wait were imported."""
-    edited = Sources.take_edited()
+    redefined, edited = Sources.take_redefined(), Sources.take_edited()
     # Do not report a file that was missing but has returned.
     untold = {path: how for path, how in ChangedFiles.untold.items()
               if how == 'replaced' or not os.path.exists(path)}
     files, ChangedFiles.untold = sorted({**untold, **changed_under_loaded()}.items()), {}
     changes = [*(f'the module {name} was edited' for name in edited),
+               *(f'its import has defined {name} differently' for name in redefined),
                *(f'the file {path} was {how}' for path, how in files),
                *Versions.take_differences()]
     return [NOTE % (listed(changes, '; '), EDITS_APPLY * bool(edited))] if changes else []
