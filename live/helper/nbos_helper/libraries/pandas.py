@@ -1,6 +1,7 @@
 """pandas: frames, indexes and options."""
 
 import io
+import operator
 import sys
 from typing import Any
 
@@ -64,9 +65,23 @@ def reduce_frame(pickler, frame):
     # pandas leaves out what the user has attached, as with `frame.name = 'train'`.
     attached = {key: value for key, value in vars(frame).items()
                 if key[:1] != '_' and not hasattr(type(frame), key)}
-    if not attached:
+    is_entangled = copies_on_write() and any(map(shares_objects, frame._mgr.blocks))
+    if not attached and not is_entangled:
         return NotImplemented
-    return with_left_out(pickler, frame, frame.__reduce_ex__(PICKLE_PROTOCOL), attached)
+    make, arguments, state, *rest = frame.__reduce_ex__(PICKLE_PROTOCOL)
+    if is_entangled:
+        state = {**state, '_mgr': Call(operator.methodcaller('copy'), state['_mgr'])}
+    return with_left_out(pickler, frame, (make, arguments, state, *rest), attached)
+
+
+def shares_objects(block: Any) -> bool:
+    """Whether a pickle would join this block to another that only copy-on-write keeps apart."""
+    refs = getattr(block, 'refs', None)
+    if refs is None or not refs.has_reference():
+        return False
+    others = [ref() for ref in refs.referenced_blocks if ref() is not block]
+    return type(block.values) is not sys.modules['numpy'].ndarray or any(
+        getattr(other, 'values', None) is block.values for other in others)
 
 
 @adapter('pandas-options')

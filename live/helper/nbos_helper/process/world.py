@@ -11,7 +11,9 @@ import enum
 import hashlib
 import os
 import platform
+import re
 import sys
+import zlib
 from collections.abc import Iterable
 from types import FunctionType
 from typing import Any, NamedTuple
@@ -25,6 +27,7 @@ from ..support import ABSENT, adapter
 from .ambient import KERNEL_PACKAGES, START
 from .import_guard import stamp_at
 from .module_edits import LOADED_WITH_HASH, file_of, last_run
+from .module_holders import enclosed_by
 from .module_variables import IMPORTED
 from .recorded import REGISTRY
 from .settings import Autoreload
@@ -35,6 +38,7 @@ EDITS_APPLY = (
     'their saved values.'
 )
 MAX_NAMED = 10
+CONSTANTS = (int, float, str, bytes)
 
 
 def is_autoreloaded(name: str) -> bool:
@@ -106,18 +110,25 @@ def digest_of(path: str) -> str:
     return ''
 
 
+def checksum_of(*values: object) -> str:
+    return f'{zlib.crc32(ascii(values).encode()):x}'
+
+
 def definitions_of(name: str) -> dict[str, str]:
     """What an import of the same file can define differently, by reading a file or a variable.
 
-    These are not saved as variables: which of its `def` statements ran, and its enums' values.
+    These are not saved as variables: which `def` ran and what it encloses, enums, and patterns.
     """
     found = {}
     for key, value in list(module_names(sys.modules.get(name)).items()):
         if type(value) is FunctionType and value.__code__.co_filename == file_of(name):
-            found[f'{name}:{key}'] = f'{value.__code__.co_firstlineno}'
+            enclosed = [each for each in enclosed_by(value).values() if type(each) in CONSTANTS]
+            found[f'{name}:{key}'] = checksum_of(value.__code__.co_firstlineno, enclosed)
+        elif type(value) is re.Pattern:
+            found[f'{name}:{key}'] = checksum_of(value.pattern, value.flags)
         elif issubclass(type(value), enum.EnumMeta) and value.__module__ == name:
-            found[f'{name}:{key}'] = repr([(each.name, each.value) for each in value
-                                           if type(each.value) in (int, float, str)])
+            found[f'{name}:{key}'] = checksum_of(
+                [(each.name, each.value) for each in value if type(each.value) in CONSTANTS])
     return found
 
 
