@@ -8,8 +8,9 @@ import { missingServer, Server } from './server.ts';
 const INSTALL = 'nbos install --python /opt/lab/bin/python';
 const FILES = 'cat /etc/nbos/* /etc/systemd/system/nbos.service; systemctl show -p MainPID nbos';
 
-/** Runs a cell in ann's notebook through the kernelspec, and closes the notebook again. */
-function cell(server: Server, token: string, code: string): Promise<string> {
+/** Runs a cell in ann's notebook through the kernelspec, and shuts its kernel down again. */
+function cell(server: Server, token: string, code: string, shutdowns = 0): Promise<string> {
+  const undo = `client.execute_interactive('%undo shutdown-${shutdowns}', allow_stdin=False)`;
   const script = `
 export NBOS_URL=https://gpu:8443 NBOS_TOKEN=${token} NODE_EXTRA_CA_CERTS=/etc/nbos/cert.pem
 nbos kernelspec install --quiet
@@ -17,6 +18,7 @@ touch a.ipynb
 JPY_SESSION_NAME=$PWD/a.ipynb /opt/lab/bin/python - <<'END'
 from jupyter_client.manager import start_new_kernel
 manager, client = start_new_kernel(120, 'nbos')
+${shutdowns > 0 ? undo : ''}
 client.execute_interactive(${JSON.stringify(code)}, allow_stdin=False)
 manager.shutdown_kernel()
 END`;
@@ -64,7 +66,7 @@ testWithPart(test, missingServer, 'an installed server outlives crashes and its 
 
     await server.run('systemctl kill --signal KILL --kill-who main nbos');
     await server.until('systemctl show -p NRestarts nbos | grep =1; nbos hosts | grep -w up');
-    assert.match(await cell(server, token, 'x += 1; print("x is", x)'), 'x is 43');
+    assert.match(await cell(server, token, 'x += 1; print("x is", x)', 1), 'x is 43');
 
     await server.run(`sed -i '1a "gpusPerUser": 1,' /etc/nbos/site.json`);
     await server.run("echo '# mine' >>/etc/systemd/system/nbos.service");
@@ -76,7 +78,7 @@ testWithPart(test, missingServer, 'an installed server outlives crashes and its 
     await server.run('nbos uninstall; grep mine /etc/systemd/system/nbos.service.removed');
     assert.is((await server.try('pgrep -a -u ann,nbos')).output, '');
     await server.run('nbos install');
-    assert.match(await cell(server, token, 'print("x is", x)'), 'x is 43');
+    assert.match(await cell(server, token, 'print("x is", x)', 2), 'x is 43');
     const record = JSON.parse(await server.run('cat /root/.local/state/nbos/running/*'));
     assert.not.match(await server.run('journalctl'), record.token);
 
@@ -88,7 +90,7 @@ testWithPart(test, missingServer, 'an installed server outlives crashes and its 
     assert.match(restored, 'sudo nbos install');
     await server.run('cp -a /root/copy/{hosts,store} /var/lib/nbos; nbos install');
     await server.run('runuser -u nbos cat /etc/nbos/key.pem; test -e /etc/nbos/installed.sha256');
-    assert.match(await cell(server, token, 'print("x is", x)'), 'x is 43');
+    assert.match(await cell(server, token, 'print("x is", x)', 3), 'x is 43');
   }),
 );
 

@@ -70,7 +70,7 @@ def reduce_frame(pickler, frame):
         return NotImplemented
     make, arguments, state, *rest = frame.__reduce_ex__(PICKLE_PROTOCOL)
     if is_entangled:
-        state = {**state, '_mgr': Call(operator.methodcaller('copy'), state['_mgr'])}
+        state = {**state, '_mgr': Call(operator.methodcaller('copy', deep=True), state['_mgr'])}
     return with_left_out(pickler, frame, (make, arguments, state, *rest), attached)
 
 
