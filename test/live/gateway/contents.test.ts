@@ -204,21 +204,22 @@ test('folders are copied and deleted within limits, and no link in them is follo
 });
 
 test("a large directory is not deleted with the system's data in it, and expires in rounds", async () => {
-  const data = at('a/b/data');
+  // The gateway expires its own workspace's trash in the background when it starts.
+  const own = at('../other');
+  const data = join(own, 'a/b/data');
   await mkdir(data, { recursive: true });
-  for (let name = 0; name < 12; name++) await writeFile(at(`a/${name}`), '');
-  const hiding = (hidden: string[]) =>
-    new Workspace(http.folder, { hidden, isOfOthers: () => false });
+  for (let name = 0; name < 12; name++) await writeFile(join(own, `a/${name}`), '');
+  const hiding = (hidden: string[]) => new Workspace(own, { hidden, isOfOthers: () => false });
   assert.is(
     await hiding([data])
       .remove('a', 5)
       .catch(({ status }) => status),
     403,
   );
-  await rename(at('a'), at('.nbos-deleted-1-a'));
+  await rename(join(own, 'a'), join(own, '.nbos-deleted-1-a'));
   assert.is(await hiding([]).expireTrash(10), true);
   assert.is(await hiding([]).expireTrash(10), false);
-  assert.equal(await readdir(http.folder), []);
+  assert.equal(await readdir(own), []);
 });
 
 test('a timer removes deleted directories after a week', async () => {
