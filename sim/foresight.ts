@@ -26,7 +26,7 @@ export function noteForesight(guarded: Policy, policy: Policy, fileText = ''): P
 
 /** Whether scheduling uses cells' run times or peaks in advance, which only a simulation can know. */
 export function knowsFuture(policy: Policy, { queueOrder }: Config): boolean {
-  return queueOrder === 'sjf' || reads(policy);
+  return queueOrder === 'sjf' || policy.backfills === true || reads(policy);
 }
 
 function reads(policy: Policy): boolean {

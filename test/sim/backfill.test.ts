@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert';
 import type { PartialConfig } from '../../core/config/options.ts';
 import { batchEasy } from '../../core/policies/batch-easy.ts';
 import { IDEAL } from '../../sim/chance/ideal.ts';
+import { knowsFuture } from '../../sim/foresight.ts';
 import { configFor } from '../../sim/run-config.ts';
 import { readPaiPhilly } from '../data/pai-philly.ts';
 import { run } from '../random-play.ts';
@@ -21,6 +22,10 @@ function waitsS(jobs: readonly (readonly [number, number, number])[], cluster: P
 }
 
 const ONE_HOST = { hosts: 1, gpusPerHost: 8 };
+
+test('batch-easy is marked as knowing the future', () => {
+  assert.ok(knowsFuture(batchEasy, configFor(batchEasy, IDEAL, {}, ONE_HOST)));
+});
 
 test('batch-easy lets a job overtake only if it ends before the first job can start', () => {
   const jobs = [
