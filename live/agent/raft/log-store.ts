@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClassicLevel } from 'classic-level';
 import pLimit from 'p-limit';
@@ -416,7 +418,9 @@ async function openDatabase(folder: string): Promise<Database> {
           `To find its pid: fuser ${folder}/LOCK`,
       );
     const reason = cause?.message ?? String(error);
-    const isPassing = isFull(reason) || cause?.code === 'LEVEL_IO_ERROR';
+    // A damaged CURRENT file names a manifest that does not exist.
+    const isMissing = /No such file/.test(reason) && existsSync(join(folder, 'CURRENT'));
+    const isPassing = isFull(reason) || (cause?.code === 'LEVEL_IO_ERROR' && !isMissing);
     throw isPassing ? failed(reason) : corrupt(folder, reason);
   }
 }

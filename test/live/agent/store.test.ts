@@ -197,6 +197,8 @@ test('a second process is refused; damage is told with the place', async () => {
   for (const name of await readdir(path))
     if (name.startsWith('MANIFEST')) await writeFile(join(path, name), 'garbage');
   assert.is((await open(path).catch((error) => error)).code, 'log-corrupt');
+  await writeFile(join(path, 'CURRENT'), 'junk\n');
+  assert.is((await open(path).catch((error) => error)).code, 'log-corrupt');
 });
 
 test('any sequence of writes leaves what a list in memory has', async () => {
