@@ -107,9 +107,13 @@ export async function planFromExports(given: Arguments): Promise<void> {
     return planSite(question, options).finally(bar.end);
   };
   let plan = await search();
-  const { usefulHosts, dailyWaitMinutes } = plan.policies[0]!;
+  const tooSlow = plan.policies.filter(
+    ({ name, usefulHosts }, at) =>
+      usefulHosts !== undefined && (at === 0 || JOB_POLICIES.split(',').includes(name)),
+  );
+  const idleMinutes = Math.max(...tooSlow.map(({ dailyWaitMinutes }) => dailyWaitMinutes));
   const loosened =
-    target === TARGET && usefulHosts !== undefined ? loosenedTarget(dailyWaitMinutes) : undefined;
+    target === TARGET && tooSlow.length > 0 ? loosenedTarget(idleMinutes) : undefined;
   if (loosened !== undefined) {
     question.target = loosened.target;
     plan = await search();
@@ -176,7 +180,7 @@ function withoutCpuWork(whole: Trace): { trace: Trace; cpuWork: string | undefin
   for (const s of kept) copy.session(s, {});
   const count = `${sessions.count - kept.length} of ${sessions.count}`;
   const cpuWork = `Jobs and sessions without a GPU (${count}) run elsewhere, and are left out.`;
-  return { trace: copy.build('', whole.endMs), cpuWork };
+  return { trace: copy.build(''), cpuWork };
 }
 
 /** The notes on fitting the work to a policy's largest cluster, or why that cannot be done. */

@@ -90,6 +90,15 @@ test('users who are added to a short record work when the recorded ones did', ()
   assert.is(cells.submitMs.filter((ms) => Math.abs(ms - HOUR_MS) <= HOUR_MS / 6).length, 21);
 });
 
+test('users who are added join a peak at the very start of a record', () => {
+  const builder = new TraceBuilder();
+  const session = builder.addSession({ id: 'ann', startMs: 0, endMs: 200 * HOUR_MS });
+  const shape = { cpuMillis: 0, memoryMb: 0, gpuMillis: 1_000, vramMb: 0 };
+  builder.addCell({ session, submitMs: 0, durationMs: 8 * HOUR_MS, shape });
+  const { cells } = withMoreUsers(builder.build({ name: 'a week', source: 'a test' }), 20, 1);
+  assert.is(cells.submitMs.filter((ms) => ms <= 2 * HOUR_MS).length, 21);
+});
+
 test('a population has whole copies of users, shifted in time, and contains a smaller one', () => {
   const trace = traceOf([...greedy('ann', 2, 1, HOUR_MS)]);
   const [few, many] = [population(trace, 2, 1), population(trace, 5, 1)];

@@ -54,12 +54,17 @@ export function withMoreUsers(trace: Trace, count: number, seed: number): Trace 
   const maxShiftMs = MAX_SHIFT_MS * Math.min(1, trace.endMs / DAY_MS);
   for (let user = 0; user < count; user++) {
     const shiftMs = Math.round((2 * uniform() - 1) * maxShiftMs);
-    const laterMs = shiftMs < 0 ? shiftMs + trace.endMs : shiftMs;
     for (const s of users[(first + user) % users.length]!)
-      for (const byMs of [laterMs, laterMs - trace.endMs])
-        copyShifted(trace, copy, s, `added${user}`, byMs);
+      copyShifted(trace, copy, s, `added${user}`, shiftWithin(trace, s, shiftMs));
   }
   return copy.build(`${count} users added with seed ${seed}`);
+}
+
+/** The shift closest to `wantedMs` that keeps every cell of session `s` inside the trace's span. */
+function shiftWithin({ sessions, cells, endMs }: Trace, s: number, wantedMs: number): number {
+  const submits = cells.submitMs.subarray(sessions.firstCell[s]!, sessions.firstCell[s + 1]!);
+  if (submits.length === 0) return wantedMs;
+  return Math.max(-submits[0]!, Math.min(wantedMs, endMs - 1 - submits.at(-1)!));
 }
 
 /**
