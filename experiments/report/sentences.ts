@@ -44,7 +44,7 @@ export function inWords(verdicts: readonly Verdict[]): Sentences {
   const delays = rangesOf(mine, ({ medianDelayMs }) => medianDelayMs);
   const seers = new Set(mine.filter(({ knowsFuture }) => knowsFuture).map(({ policy }) => policy));
   const findings = [
-    ...dailyWaits(mine),
+    ...dailyWaits(mostTellingSetting(mine)),
     ...(againstCulling(mine) ?? largestDifference(mine)),
     ...(others.length === 0 && mine.length === 1 ? [hoursSentence(mine[0]!)] : []),
     ...(saved.length > 0 ? [savedSentence(saved, baseline!)] : []),
@@ -95,6 +95,23 @@ function bestBeside(
     : ` ${best.policy} did best, with ${form(of(best))}.`;
 }
 
+/** The verdicts of the setting in which a policy differs most from the baseline, beyond chance. */
+function mostTellingSetting(verdicts: readonly Verdict[]): Verdict[] {
+  const baseOf = ({ setting }: Verdict): Verdict => verdicts.find((v) => v.setting === setting)!;
+  const gapOf = (each: Verdict): number => {
+    const base = baseOf(each);
+    const isShown = each.isSameWork && !ties(each, base, 'dailyLostMinutes');
+    return (isShown && Math.abs(lostMinutes(each) - lostMinutes(base))) || 0;
+  };
+  const [widest] = verdicts.toSorted((a, b) => gapOf(b) - gapOf(a));
+  return verdicts.filter(({ setting }) => setting === widest?.setting);
+}
+
+/** Runs of earlier versions have only the minutes waited. */
+function lostMinutes(each: Verdict): number {
+  return each.dailyLostMinutes || (each.dailyWaitMinutes ?? Number.NaN);
+}
+
 /**
  * Returns a sentence on the minutes lost, if the means differ noticeably. It compares the best
  * policy with the baseline or, if the baseline is best, with the next policy.
@@ -102,17 +119,14 @@ function bestBeside(
 function dailyWaits(verdicts: readonly Verdict[]): string[] {
   const [base, next] = verdicts;
   if (base === undefined || next?.setting !== base.setting) return [];
-  // Runs of earlier versions have only the minutes waited.
-  const lost = (each: Verdict): number =>
-    each.dailyLostMinutes || (each.dailyWaitMinutes ?? Number.NaN);
   const worst = (each: Verdict): string =>
     minutesText(each.worstUserDailyLostMinutes || each.worstUserDailyWaitMinutes!);
-  const best = bestOf(verdicts, base.setting, lost);
-  const isBestAhead = lost(base) - lost(best) >= NOTICED_MINUTES;
+  const best = bestOf(verdicts, base.setting, lostMinutes);
+  const isBestAhead = lostMinutes(base) - lostMinutes(best) >= NOTICED_MINUTES;
   const own = isBestAhead ? best : next;
-  if (!(Math.abs(lost(own) - lost(base)) >= NOTICED_MINUTES)) return [];
+  if (!(Math.abs(lostMinutes(own) - lostMinutes(base)) >= NOTICED_MINUTES)) return [];
   const where = base.setting && ` (${base.setting})`;
-  const [ownMinutes, baseMinutes] = [own, base].map((each) => minutesText(lost(each)));
+  const [ownMinutes, baseMinutes] = [own, base].map((each) => minutesText(lostMinutes(each)));
   const tiedWithBest = best.ties?.dailyLostMinutes ?? [];
   if (ties(own, base, 'dailyLostMinutes')) {
     const isBestInTie = tiedWithBest.includes(own === best ? base.policy : own.policy);
@@ -126,7 +140,7 @@ function dailyWaits(verdicts: readonly Verdict[]): string[] {
     ];
   }
   // Cells of one user can wait side by side and for days, so their waits can exceed a day.
-  const isSummed = Math.max(lost(own), lost(base)) > MINUTES_A_DAY;
+  const isSummed = Math.max(lostMinutes(own), lostMinutes(base)) > MINUTES_A_DAY;
   const loss = isSummed
     ? `the cells that a user submitted in a day lost ${ownMinutes} minutes in all`
     : `a user lost ${ownMinutes} minutes a day`;

@@ -134,6 +134,16 @@ test('inWords opens with the best policy, wherever it is listed', () => {
   assert.match(first(losing('reservation', 14_528), losing('a', 2_000)), '2000 minutes in all');
 });
 
+test('inWords opens with the setting in which the policies differ most', () => {
+  const at = (setting: string, ...verdicts: Verdict[]): Verdict[] =>
+    verdicts.map((each) => ({ ...each, setting }));
+  const [first] = allSentences([
+    ...at('light', losing('reservation', 14, ['a']), losing('a', 12, ['reservation'])),
+    ...at('heavy', losing('reservation', 145), losing('a', 15)),
+  ]);
+  assert.match(first!, /15 minutes a day.*against 145.*heavy/);
+});
+
 test('inWords states no saving and no delay whose interval includes zero', () => {
   const ties = { gpuHours: ['reservation'], p99DelayMs: ['reservation'] };
   const own = { ...verdict('a', 0.022, 3), p99DelayMs: 26_000, ties };
