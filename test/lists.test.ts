@@ -32,13 +32,13 @@ test('every error code is thrown', () => {
 // words such as 'draining' and 'prewarmed' also name states.
 test('every reason is given to some cell', () => {
   const given = (code: string): string =>
-    `(\\b(noteReason|reject|giveUp|awaitTurn)\\([^;]*|\\breason(:| =) )'${code}'`;
+    `(\\b(noteReason|reject|giveUp|awaitTurn)\\([^;]*|\\breason(:| =) |: Reason \\{((?!\\n\\})[^])*)'${code}'`;
   assert.equal(unused(REASONS, 'core/reasons.ts', given), []);
 });
 
 test('every refusal is returned for some host', () => {
   const returned = (code: string): string =>
-    `: Refusal \\| null \\{((?!\\n\\})[^])*return '${code}'`;
+    `: Refusal \\| null \\{((?!\\n\\})[^])*return '${code}'|\\brefusal = '${code}'`;
   assert.equal(unused(REFUSALS, 'core/reasons.ts', returned), []);
 });
 
