@@ -15,19 +15,19 @@ import re
 import sys
 import zlib
 from collections.abc import Iterable
-from types import FunctionType
+from types import BuiltinFunctionType, FunctionType
 from typing import Any, NamedTuple
 
 from ..file_identity import changed_files, has_file_returned
 from ..library_tables import LIBRARIES
-from ..naming import module_names
+from ..naming import module_names, type_name
 from ..packages import LOADED_PACKAGES
 from ..pickling.addresses import note_source
 from ..support import ABSENT, adapter
 from .ambient import KERNEL_PACKAGES, START
 from .import_guard import stamp_at
 from .module_edits import LOADED_WITH_HASH, file_of, last_run
-from .module_holders import enclosed_by
+from .module_holders import enclosed_by, layers_of
 from .module_variables import IMPORTED
 from .recorded import REGISTRY
 from .settings import Autoreload
@@ -117,18 +117,23 @@ def checksum_of(*values: object) -> str:
 def definitions_of(name: str) -> dict[str, str]:
     """What an import of the same file can define differently, by reading a file or a variable.
 
-    These are not saved as variables: which `def` ran and what it encloses, enums, and patterns.
+    These are not saved as variables: which `def` ran and what it encloses, enums, patterns, and
+    which class or function of a library a name stands for.
     """
     found = {}
     for key, value in list(module_names(sys.modules.get(name)).items()):
         if type(value) is FunctionType and value.__code__.co_filename == file_of(name):
-            enclosed = [each for each in enclosed_by(value).values() if type(each) in CONSTANTS]
+            enclosed = [each for layer in layers_of(value) for each in enclosed_by(layer).values()
+                        if type(each) in CONSTANTS]
             found[f'{name}:{key}'] = checksum_of(value.__code__.co_firstlineno, enclosed)
         elif type(value) is re.Pattern:
             found[f'{name}:{key}'] = checksum_of(value.pattern, value.flags)
         elif issubclass(type(value), enum.EnumMeta) and value.__module__ == name:
             found[f'{name}:{key}'] = checksum_of(
                 [(each.name, each.value) for each in value if type(each.value) in CONSTANTS])
+        elif issubclass(type(value), (type, FunctionType, BuiltinFunctionType)):
+            found[f'{name}:{key}'] = checksum_of(type_name(value) if isinstance(value, type)
+                                                 else value.__name__)
     return found
 
 
