@@ -123,7 +123,7 @@ testWithPart(test, missing, 'split parts end when what started them is killed', 
 
 const STOPS: [string, NodeJS.Signals[]][] = [
   ['a closed terminal', ['SIGHUP']],
-  ['several signals', ['SIGINT', 'SIGTERM', 'SIGHUP']],
+  ['several signals', ['SIGHUP', 'SIGTERM', 'SIGINT']],
 ];
 for (const [what, signals] of STOPS)
   testWithPart(test, missing, `a stop by ${what} saves the running cell`, async () => {
@@ -210,7 +210,7 @@ test('a cluster file that is damaged or newer is named', async () => {
   mkdirSync(data);
   const write = (text: string): void => writeFileSync(join(data, 'cluster.json'), text);
   const words = ['agent', '--host', 'h1', '--data', data];
-  write('{"v": 1, "http": {"host": "x", "port": 1}}');
+  write('{"v": 2, "http": {"host": "x", "port": 1}}');
   await refuses(words, env, /^file-corrupt: .*cluster\.json: linkPort/);
   write('{"v": 7}');
   await refuses(words, env, /^format-version: .*version 7/);

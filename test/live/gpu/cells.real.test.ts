@@ -12,7 +12,7 @@ function probe(paths: readonly string[]): string {
 import errno, os
 def opens(path):
     try:
-        os.close(os.open(path, os.O_RDONLY))
+        open(path, 'rb').close()
         return 'ok'
     except OSError as error:
         return errno.errorcode[error.errno]
@@ -49,7 +49,9 @@ testWithPart(
       assert.is(await printed(one.client, `# nbos: gpus=0${probeCode}`), "['EPERM', 'EPERM']");
 
       // Kept open between cells, until a kernel needs both.
-      await printed(one.client, `state = 41\nkept = os.open('${devices.paths[0]}', os.O_RDONLY)`);
+      // Like CUDA's own descriptor, this one is opened by no call that would keep the process.
+      const opens = `vars(os)['open']('${devices.paths[0]}', os.O_RDONLY)`;
+      await printed(one.client, `state = 41\nkept = ${opens}`);
       const still = 'print(state + 1, os.path.exists(f"/proc/self/fd/{kept}"))';
       await new Promise((resolve) => setTimeout(resolve, 7_000));
       assert.is(await printed(one.client, `# nbos: gpus=0\n${still}`), '42 True');

@@ -144,6 +144,8 @@ testWithPart(
       try {
         const all = { ...first, units: [...units, ...upgraded.delta!.units], count: 3 };
         assert.equal(await fresh.runtime.apply(all), { failed: [] });
+        const stop = await printed(fresh, 'pass').catch((error: Error) => error.message);
+        assert.match(stop, /StateChanged.*nbosdemo was 1\.0 and is 2\.0/s);
         assert.match(await printed(fresh, 'print(thing.x, thing.made_by)'), /^5 2\.0/);
       } finally {
         await fresh.stop();

@@ -29,6 +29,7 @@ from .module_variables import is_saved_with_module
 from .portable import library_of, package_of_library, portable_tree
 
 SETS_UP = re.compile(
+    r'(?!set_trace$)'  # A debugger's breakpoint leaves nothing set.
     r'(?:un|omp_)?(?:set|use|register|enable|disable|install|reset|switch|activate|patch'
     r'|config|configure|option|extension|monkey)(?:_.*|[A-Z].*)?$'
     r'|set(?:errcall|context)$|init_(?:session|notebook.*)$|output_notebook$|pickle$|addfont$'
