@@ -358,6 +358,8 @@ async function runSeed(site: Site, seed: number, steps: readonly Step[]) {
     await neighbour?.leave();
     if (neighbour) await pair.cell('table, rows = table[-9:].copy(), rows[-9:]');
     await pair.saved(['not-saved']);
+    // Force skips the check of what another process can load, so not every loss is known before.
+    pair.mayStop = true;
     await pair.hibernate(true);
     await pair.compare(true);
     assert.equal(filesIn(folders[0]!), filesIn(folders[1]!), 'the files at the end');

@@ -153,8 +153,13 @@ class Sources:
             known, (spec, at) = Sources.here.get(name), last_run(name)
             # %autoreload begins to watch a module without running it.
             is_same = known and known.run[0] is spec and known.run[1] in (at, None)
-            here[name] = known._replace(run=(spec, at)) if known and is_same else Source(
-                (spec, at), stamp_at(file_of(name)), digest_of(file_of(name)), definitions_of(name))
+            if known and is_same:
+                here[name] = known._replace(run=(spec, at))
+                continue
+            # %autoreload compiles an edited function apart from its file, unlike any import.
+            definitions = {} if known and is_autoreloaded(name) else definitions_of(name)
+            path = file_of(name)
+            here[name] = Source((spec, at), stamp_at(path), digest_of(path), definitions)
         Sources.here = here
 
     @staticmethod
