@@ -37,7 +37,9 @@ const NEVER_UNDONE =
  * version fully overwrites a newer one. Loading any other setting only adds to what is there.
  */
 const OVERWRITTEN =
-  /^ambient:((numpy-|torch-)?random|imports|import-folders|cwd(-identity)?|folders|path|environment|user-module)$/;
+  /^ambient:((numpy-|torch-)?random|imports|import-folders|cwd(-identity)?|folders|path|environment|user-module|versions)$/;
+/** Taken from a state before a restart, so that a note can name the code that has changed since. */
+const CODE_VERSIONS = ['ambient:versions', 'ambient:own-modules'];
 /** A process that is not replaced keeps its modules. */
 const STAYING = [IMPORTS, IMPORT_FOLDERS];
 
@@ -46,7 +48,9 @@ const STAYING = [IMPORTS, IMPORT_FOLDERS];
  * has all of its changes.
  */
 export function planUndo(log: KernelLog, target: Target, isReusable: boolean): UndoPlan {
-  const isUndone = ({ id }: Unit): boolean => !NEVER_UNDONE.test(id);
+  const isNeeded = (id: string): boolean =>
+    target.isBeforeRestart === true && CODE_VERSIONS.includes(id) && target.units.has(id);
+  const isUndone = ({ id }: Unit): boolean => !NEVER_UNDONE.test(id) || isNeeded(id);
   const current = [...log.units.values()].filter(isUndone);
   const wanted = [...target.units.values()].filter(isUndone);
   const changed = wanted.filter((unit) => !isSame(unit, log.units.get(unit.id)));

@@ -41,8 +41,11 @@ async function notebookOn(system: System, workspace: string) {
     workspace,
     /** All that the cell shows, with notes and its error. */
     async run(code: string): Promise<string> {
-      const { text, outputs, reply } = await client.run(code);
-      const notes = JSON.stringify(outputs).match(/this kernel has started empty[^}]*/g) ?? [];
+      const { text, outputs, reply } = await client.run(code, { metadata: { cellId: 'a' } });
+      const notes =
+        JSON.stringify(outputs).match(
+          /(this kernel has started empty|module \w+ was edited)[^}]*/g,
+        ) ?? [];
       return [...notes, text.trim(), reply['ename']].filter(Boolean).join('\n');
     },
     async reopen({ fromStore = false } = {}): Promise<void> {
@@ -77,7 +80,8 @@ for (const hosts of ['1', '3'])
         assert.match(await run('%undo shutdown-2'), 'as they were before the shutdown');
         assert.is(await run('print(other)'), '2');
         assert.match(await run('%undo shutdown-1'), /model.*modules keep any edits/s);
-        assert.match(await run("print(model, 'other' in dir())"), /^\[0\.1\] False$/m);
+        const next = await run("print(model, 'other' in dir())");
+        assert.match(next, /module config was edited.*^\[0\.1\] False$/ms);
       }),
   );
 

@@ -407,7 +407,7 @@ const SITES = [
       '--set',
       `pinWaitMs=${PIN_WAIT_MS}`,
     ],
-    seeds: seedsWith(seedCount(4), []),
+    seeds: seedsWith(seedCount(4), [1_060_994_906]),
     stepsOf: busyStepsOf,
   },
 ];
