@@ -17,7 +17,7 @@ export function requestDrain(state: State, { host: id, on, isLeaving }: DrainReq
   if (host === undefined || (host.state !== 'up' && host.state !== 'draining')) return;
   host.drainOrdered = on;
   if (host.isLeaving !== isLeaving) host.isLeaving = isLeaving;
-  // Cells that waited for a tied kernel's replica here may now run on another.
+  // The host is going away, so reschedule the kernels that would otherwise wait for it.
   if (isLeaving)
     for (const id of host.containers) {
       const session = state.sessions[state.containers.get(id)!.session];

@@ -41,7 +41,7 @@ export class PlacementQueue {
     return this.#entries.size;
   }
 
-  /** The number of different values of `waitingAs`. */
+  /** How many different resource requests the waiting kernels have. */
   get needCount(): number {
     return this.#needs.size;
   }

@@ -41,7 +41,7 @@ const SEASON_HOSTS = 240;
 const SEEDS = 20;
 const CUT_SEEDS = 3;
 const SAVED = measureNamed('saved_gpu_hours');
-/** The GPU-hours that the paper's policies save in 17.5 hours. */
+/** The GPU-hours saved per policy that the NotebookOS paper reports for its 17.5-hour trace. */
 const PAPER_SAVED = { notebookos: 1187.66, lcp: 1662.53 };
 /** A figure matches the paper's if it differs by at most this share of it. */
 const MAX_DEVIATION = 0.05;

@@ -28,7 +28,7 @@ export class GpuResources {
     }
   }
 
-  /** Whether --gpu-tres names a numeric resource of Slurm's database. */
+  /** Whether the user has identified a GPU resource by its Slurm id, as in `--gpu-tres 1001`. */
   get hasIds(): boolean {
     return [...this.#gpusPerUnit.keys()].some((name) => /^\d+$/.test(name));
   }

@@ -48,7 +48,7 @@ export interface WhatIf {
   readonly options: PartialConfig;
 }
 
-/** The result of a what-if: a simulation of the scenario, and what to compare it with. */
+/** The result of simulating a run again with other settings, and the run to compare it with. */
 export type WhatIfAnswer =
   | { readonly kind: 'refused'; readonly trouble: string }
   | {

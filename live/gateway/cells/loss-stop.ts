@@ -16,7 +16,7 @@ function runsUsersCode({ submit }: Cell): boolean {
   return isCounted(submit) && code.trim() !== '' && historyCommandOf(code) === undefined;
 }
 
-/** The `losses` of a cell's START entry; undefined if there is nothing to say. */
+/** Tells a starting cell what its kernel has lost, and which losses the user has accepted. */
 export function lossesToStart(kernel: LiveKernel, cell: Cell): StartLosses | undefined {
   const { accepted, lossTexts } = kernel.notices;
   if (kernel.isJob || (accepted === undefined && lossTexts.length === 0)) return undefined;

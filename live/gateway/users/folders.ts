@@ -18,7 +18,7 @@ export interface WorkspaceSettings {
   isContained: boolean;
   /** folders that /api/contents never shows, wherever they lie */
   hidden: readonly string[];
-  /** the gateway's data directory, which takes deleted files if it is on their file system */
+  /** the gateway's data directory; it holds the trash for files on the same file system */
   data?: string;
 }
 

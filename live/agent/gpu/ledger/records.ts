@@ -25,7 +25,7 @@ export interface Lease {
 export interface ShownNeighbours {
   /** The neighbours that count as idle, and the memory that each would keep all the same. */
   readonly idleKeepsMb: ReadonlyMap<string, number>;
-  /** The memory that each running neighbour had booked. */
+  /** The GPU memory reserved by each other kernel with a running cell on this GPU. */
   readonly bookedMb: ReadonlyMap<string, number>;
   /** The most memory of neighbours that the cell was shown as taken. */
   takenMb: number;
