@@ -47,6 +47,8 @@ export interface Gained {
 
 /** How many times per `followMs` the gateway asks the voting hosts to renew its leader lease. */
 const ASKS = 20;
+/** The silence after a failed campaign, in leader leases. It lets hosts try the other gateway. */
+const REST_LEASES = 2;
 /**
  * Interval at which the leading gateway copies changed state files to the voting hosts. This covers
  * the changes that no HTTP request caused.
@@ -101,19 +103,15 @@ export class Leadership {
    * @throws NbosError port-taken, key-invalid, interrupted
    */
   async gained(at: Pick<StandbyOptions, 'endpoint' | 'http'>): Promise<Gained> {
-    const { data, followMs, log, notify } = this.#options;
+    const { data, log, notify } = this.#options;
     const keys = await keyPair(join(data, 'keys'), 'gateway');
     this.#seal = new StateSeal(keys);
-    const onHello = (): void => {
-      // Campaign for a random time only, so that a split vote cannot last for ever.
-      this.#campaignUntil = performance.now() + followMs + randomInt(Math.ceil(followMs));
-    };
     const standby = await Standby.open({
       ...at,
       data,
       keys,
       log,
-      onHello,
+      onHello: () => this.#campaign(),
       refusal: this.#refusal,
     });
     this.#links = standby.links;
@@ -174,11 +172,27 @@ export class Leadership {
       this.#lose = undefined;
       links?.close();
       lose(new NbosError('no-quorum', 'most voters do not follow this gateway any more'));
-    } else if (
-      links !== undefined &&
-      (lose !== undefined || performance.now() < this.#campaignUntil)
-    )
-      for (const host of links.hosts()) void this.#ask(host, links);
+    } else if (links !== undefined) {
+      if (lose === undefined && this.#isCampaignDue(links)) this.#campaign();
+      if (lose !== undefined || performance.now() < this.#campaignUntil)
+        for (const host of links.hosts()) void this.#ask(host, links);
+    }
+  }
+
+  /** Asks for votes for a random time only, so that a split vote cannot last for ever. */
+  #campaign(): void {
+    const { followMs } = this.#options;
+    this.#campaignUntil = performance.now() + followMs + randomInt(Math.ceil(followMs));
+  }
+
+  /**
+   * Whether most voters have stayed connected through the rest after a failed campaign. They have no
+   * other gateway to try, and so will send no new hello that would start the next campaign.
+   */
+  #isCampaignDue(links: Links): boolean {
+    if (performance.now() < this.#campaignUntil + REST_LEASES * this.#options.followMs)
+      return false;
+    return this.#voters.isMost(links.hosts().filter((host) => this.#voters.includes(host)).length);
   }
 
   async #ask(host: string, links: Links): Promise<void> {

@@ -9,6 +9,7 @@ import { Following } from '../../../live/agent/links/following.ts';
 import { untilFree } from '../../../live/gateway/kept-gateway.ts';
 import { type Gained, Leadership } from '../../../live/gateway/leadership/leadership.ts';
 import { Voters } from '../../../live/gateway/leadership/voters.ts';
+import { GATEWAY_LIMITS } from '../../../live/gateway/limits.ts';
 import { keyProof } from '../../../live/keys/key-proof.ts';
 import { AllowList, allow, type KeyPair, newKeyPair, storePair } from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
@@ -78,8 +79,13 @@ class Parts {
   readonly #links = new Map<Leadership, AgentLinks>();
   readonly #open: { close(): void }[] = [];
 
-  constructor(folder: string) {
+  readonly #followMs: number;
+  /** How many of the next requests to store the gateway's state get no answer. */
+  unansweredWrites = 0;
+
+  constructor(folder: string, followMs: number) {
     this.#folder = folder;
+    this.#followMs = followMs;
   }
 
   /** One with a data directory of its own, in which its tokens are its name. */
@@ -94,7 +100,7 @@ class Parts {
       log,
       voters: IDS,
       other: 'http://other',
-      followMs: FOLLOW_MS,
+      followMs: this.#followMs,
       notify: () => undefined,
     });
     this.#open.push(leadership);
@@ -129,7 +135,11 @@ class Parts {
 
   /** Connects a host, with its own data folder, to a gateway. Call the result to disconnect it. */
   async join(host: string, endpoint: string): Promise<() => void> {
-    const following = await Following.open(await made(join(this.#folder, host)));
+    let upForMs = 0;
+    const clock = (): number => performance.now() + upForMs;
+    const following = await Following.open(await made(join(this.#folder, host)), clock);
+    // A host that has just started refuses its vote for one lease.
+    upForMs = this.#followMs;
     const keys = this.#keys.get(host)!;
     const proof = keyProof(keys, this.#pair.publicKey, 'agent');
     const client = new LinkClient({
@@ -153,6 +163,7 @@ class Parts {
       onUp: () => undefined,
       onDown: () => undefined,
       onMessage: (head) => {
+        if (head.t === 'keep-state' && this.unansweredWrites-- > 0) return;
         const answer = async (): Promise<unknown> => answered(following, head as never);
         void answer().then(
           (value) => client.send(answerOk(head.rq!, value)),
@@ -183,7 +194,7 @@ function answered(following: Following, request: LeadershipRequest): unknown {
 const tokensOf = (data: string): string => readFileSync(join(data, 'keys', 'tokens.json'), 'utf8');
 
 test('who takes over knows the last change, though a host has an older state', async (context) => {
-  const parts = new Parts(context.folder);
+  const parts = new Parts(context.folder, GATEWAY_LIMITS.followMs);
   try {
     const first = await parts.gateway('first');
     const leaves = [await parts.join('h1', first.endpoint), await parts.join('h2', first.endpoint)];
@@ -206,13 +217,32 @@ test('who takes over knows the last change, though a host has an older state', a
   }
 });
 
+test('a standby that most voters stay with tries again after a takeover has timed out', async ({
+  folder,
+}) => {
+  const parts = new Parts(folder, FOLLOW_MS);
+  try {
+    const { leadership, endpoint } = await parts.gateway('first');
+    // Two timeouts outlast the campaign that the hosts' hellos have started.
+    parts.unansweredWrites = 4;
+    for (const host of ['h1', 'h2']) await parts.join(host, endpoint);
+    let hosts: string[] = [];
+    const gaining = leadership.gained({ endpoint, http: { host: '127.0.0.1', port: 0 } });
+    void gaining.then((gained) => (hosts = gained.hosts), String);
+    await eventually(() => hosts.length > 0);
+    assert.equal(hosts.sort(), ['h1', 'h2']);
+  } finally {
+    parts.close();
+  }
+});
+
 test('a host whose memory is damaged does not vote', async ({ folder }) => {
   writeFileSync(join(folder, 'gateway-state.json'), '{"v":1,"claimed":7');
   assert.is((await errorOf(Following.open(folder))).code, 'file-corrupt');
 });
 
 test('one that most voters have left takes no change, and says so', async ({ folder }) => {
-  const parts = new Parts(folder);
+  const parts = new Parts(folder, GATEWAY_LIMITS.followMs);
   try {
     const { leadership, data, ...place } = await parts.gateway('first');
     const leaves = [await parts.join('h1', place.endpoint), await parts.join('h2', place.endpoint)];
