@@ -13,7 +13,6 @@ import { JOB_ID, type JobStatus } from '../../live/api/job-types.ts';
 import { plainPath } from '../../live/api/session-path.ts';
 import { AdminClient, kernelNamed } from '../../live/client/admin-client.ts';
 import { findSystem } from '../../live/client/running.ts';
-import { withoutSender } from '../../live/jupyter/notes.ts';
 import { notebookName, recordedWork } from '../../sim/recorded/work.ts';
 import { type Arguments, demandedText, numberOf, textOf } from '../arguments.ts';
 import { CellWatch, type Explanation, explanationOf } from './explanation.ts';
@@ -60,8 +59,8 @@ export async function explainLive(given: Arguments): Promise<Explanation> {
   const parts = await (user?.admin === false ? partsSince(client, wanted) : liveJournal());
   const { text, json } = await explained(parts, wanted, title);
   const at = queue.findIndex((each) => each.cell === cell.cell);
-  const now = withoutSender(queue[at]?.reason ?? '');
-  const ahead = at > 0 && queue[0]!.state === 'waiting' ? withoutSender(queue[0]!.reason) : '';
+  const now = queue[at]?.reason ?? '';
+  const ahead = at > 0 && queue[0]!.state === 'waiting' ? queue[0]!.reason : '';
   const { gpuReason } = cell;
   return {
     text: [text, gpuReason, now && `now: ${now}`, ahead && `the first in line: ${ahead}`]

@@ -160,7 +160,7 @@ export interface KernelStatus {
     /** the cell has its GPUs, and waits while its process loads the variables */
     isLoading?: true;
     reason: string;
-    /** for the first waiting cell: `reason` without a lead such as "NotebookOS: waiting:" */
+    /** for the first waiting cell: `reason` without a lead such as "waiting:" */
     why?: string;
     /** for the first waiting cell: only the cause, such as "waiting for the kernel to start." */
     brief?: string;

@@ -1,3 +1,4 @@
+import type { NoteKind } from '../jupyter/notes.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import type { SleepReason } from './admin-types.ts';
 import type { SavingStatus } from './saving-status.ts';
@@ -71,7 +72,7 @@ export interface CellOutputs {
   /** the cell's execution count; null until the cell starts */
   count: number | null;
   /** Jupyter iopub messages that recreate the cell's outputs when applied in order */
-  messages: { type: string; content: Record<string, unknown> }[];
+  messages: { type: string; content: Record<string, unknown>; note?: NoteKind }[];
   /** What the cell printed was lost with its host, so `messages` say only how it ended. */
   lacksStart?: true;
 }

@@ -96,8 +96,12 @@ export class AdminClient {
   /**
    * Fetches the outputs that a cell has produced so far, in the notebook file format (nbformat).
    */
-  async outputs(kernel: string, msgId: string): Promise<readonly unknown[]> {
-    const path = `/nbos/kernels/${kernel}/cells/${encodeURIComponent(msgId)}`;
+  async outputs(
+    kernel: string,
+    msgId: string,
+    { forFile = false } = {},
+  ): Promise<readonly unknown[]> {
+    const path = `/nbos/kernels/${kernel}/cells/${encodeURIComponent(msgId)}${forFile ? '?for=file' : ''}`;
     return (await this.json<{ outputs: unknown[] }>(path)).outputs;
   }
 

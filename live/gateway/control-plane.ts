@@ -81,7 +81,7 @@ export interface ControlPlaneOptions {
   /** Maps a user name in an older kernel's log to the user's current name. */
   ownerOf?: (user: string) => string;
   /** A notice about the kernel's secrets to show with its next cell, or ''. */
-  secretsNote?: (kernel: LiveKernel) => string;
+  secretsNotes?: (kernel: LiveKernel) => readonly string[];
   takeGpus?: TakeGpus | undefined;
   clock: () => number;
   /** Called when the scheduler has failed. The caller must replace this ControlPlane. */
@@ -257,7 +257,7 @@ export class ControlPlane {
             : minorityNotice(hosts, kernel),
         renting: () => provisioning.stoppedNotice,
       },
-      options.secretsNote,
+      options.secretsNotes,
     );
     this.#refusals = new Refusals(delivery);
     const notebookRequests: NotebookRequests = new NotebookRequests({

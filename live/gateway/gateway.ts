@@ -254,7 +254,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
       users,
       locate: ofUsers.files.locate,
       ownSpecs: ofUsers.files.ownSpecs,
-      secretsNote: (kernel) => ofUsers.secrets.names.noteFor(kernel),
+      secretsNotes: (kernel) => ofUsers.secrets.names.notesFor(kernel),
     },
   );
   const disks = new Disks(
@@ -461,7 +461,7 @@ function createControlPlane(
   {
     users,
     ...ofUsers
-  }: { users: Users } & Required<Pick<ControlPlaneOptions, 'locate' | 'ownSpecs' | 'secretsNote'>>,
+  }: { users: Users } & Required<Pick<ControlPlaneOptions, 'locate' | 'ownSpecs' | 'secretsNotes'>>,
 ): { controlPlane: ControlPlane; recording: Recording } {
   const { policy, hosts, specs, elastic, log } = options;
   const folder = join(options.data, 'gateway');

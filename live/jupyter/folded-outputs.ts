@@ -1,5 +1,6 @@
 import { hasTooManyValues, parseObject, readField } from './fields.ts';
 import type { JupyterMessage } from './message.ts';
+import { type NoteKind, noteContent, noteKindOf } from './notes.ts';
 import { TerminalText } from './terminal-text.ts';
 import { WidgetBars } from './widget-bars.ts';
 
@@ -24,6 +25,8 @@ interface Shown {
   displayId: string;
   /** The text of a stream output, which may still grow. */
   text: TerminalText | undefined;
+  /** Undefined for the user's own output. */
+  note: NoteKind | undefined;
   bytes: number;
 }
 
@@ -74,7 +77,8 @@ export class FoldedOutputs {
     if (bar !== undefined) this.update(bar.update);
     if (!KINDS.has(type) || (this.#taking.size > 0 && type !== 'update_display_data')) return;
     const content = parseObject(message.content);
-    if (content !== undefined) this.addOutput(type, this.#bars.adopt(content) ?? content);
+    if (content !== undefined)
+      this.addOutput(type, this.#bars.adopt(content) ?? content, noteKindOf(message));
     else if (hasTooManyValues(message.content)) this.#leftOut++;
   }
 
@@ -94,7 +98,7 @@ export class FoldedOutputs {
   }
 
   /** Applies an output message of the given Jupyter type, whose JSON content is already parsed. */
-  addOutput(type: string, content: Readonly<Record<string, unknown>>): void {
+  addOutput(type: string, content: Readonly<Record<string, unknown>>, note?: NoteKind): void {
     if (type === 'clear_output') {
       if (content['wait'] === true) this.#clearOnNext = true;
       else this.#clear();
@@ -105,8 +109,9 @@ export class FoldedOutputs {
       return;
     }
     if (this.#clearOnNext) this.#clear();
-    if (type === 'stream') this.#stream(String(content['name']), String(content['text'] ?? ''));
-    else this.#show(type, content);
+    if (type === 'stream')
+      this.#stream(String(content['name']), String(content['text'] ?? ''), note);
+    else this.#show(type, content, note);
   }
 
   /** Updates all displays with the content's display id. The update may come from a later cell. */
@@ -152,8 +157,18 @@ export class FoldedOutputs {
         : output,
     );
     if (this.#leftOut === 0) return all;
-    const note = `NotebookOS: ${this.#leftOut} later outputs of this cell were too large to be kept.\n`;
-    return [...all, { output_type: 'stream', name: 'stderr', text: note }];
+    const note = `${this.#leftOut} later outputs of this cell were too large to be kept.`;
+    return [...all, { output_type: 'stream', ...noteContent(note) }];
+  }
+
+  /**
+   * The outputs that belong in a notebook file. Notes concern a single run, so they are left out,
+   * except those which stand for lost output.
+   */
+  outputsForFile(): NotebookOutput[] {
+    return this.outputs().filter(
+      (_, at) => (this.#shown[at]?.note ?? 'output-lost') === 'output-lost',
+    );
   }
 
   /** An estimate of the memory that the outputs take. */
@@ -166,13 +181,14 @@ export class FoldedOutputs {
    * iopub messages that recreate the current outputs in an empty cell, including display ids and
    * cursor position, so that later messages apply correctly.
    */
-  messages(): { type: string; content: Record<string, unknown> }[] {
+  messages(): { type: string; content: Record<string, unknown>; note?: NoteKind }[] {
     const all = this.outputs().map(({ output_type: type, ...fields }, at) => {
-      const { text, displayId } = this.#shown[at] ?? {};
+      const { text, displayId, note } = this.#shown[at] ?? { note: 'output-lost' as const };
       const transient = displayId ? { transient: { display_id: displayId } } : {};
       return {
         type,
         content: { ...fields, ...transient, ...(text && { text: text.withCursor() }) },
+        ...(note && { note }),
       };
     });
     return this.#clearOnNext ? [...all, { type: 'clear_output', content: { wait: true } }] : all;
@@ -180,7 +196,7 @@ export class FoldedOutputs {
 
   copy(): FoldedOutputs {
     const copy = new FoldedOutputs();
-    for (const { type, content } of this.messages()) copy.addOutput(type, content);
+    for (const { type, content, note } of this.messages()) copy.addOutput(type, content, note);
     for (const id of this.#taking) copy.#taking.add(id);
     copy.#bars = this.#bars.copy();
     return copy;
@@ -195,9 +211,14 @@ export class FoldedOutputs {
     this.#leftOut = 0;
   }
 
-  #stream(name: string, text: string): void {
+  #stream(name: string, text: string, note: NoteKind | undefined): void {
     const last = this.#shown.at(-1);
-    if (last?.text !== undefined && 'name' in last.output && last.output.name === name) {
+    if (
+      last?.text !== undefined &&
+      'name' in last.output &&
+      last.output.name === name &&
+      last.note === note
+    ) {
       const before = last.text.length;
       if (this.#bytes > MAX_BYTES) this.#leftOut++;
       else last.text.write(text);
@@ -206,10 +227,20 @@ export class FoldedOutputs {
     }
     const written = new TerminalText();
     written.write(text);
-    this.#keep({ output_type: 'stream', name, text: '' }, '', name.length + text.length, written);
+    this.#keep(
+      { output_type: 'stream', name, text: '' },
+      '',
+      name.length + text.length,
+      written,
+      note,
+    );
   }
 
-  #show(type: string, content: Readonly<Record<string, unknown>>): void {
+  #show(
+    type: string,
+    content: Readonly<Record<string, unknown>>,
+    note: NoteKind | undefined,
+  ): void {
     if (type === 'error') {
       const { ename, evalue, traceback } = content;
       const lines = Array.isArray(traceback) ? traceback.map(String) : [];
@@ -231,16 +262,22 @@ export class FoldedOutputs {
             execution_count: typeof count === 'number' ? count : null,
           }
         : { output_type: 'display_data', data, metadata };
-    this.#keep(output, displayIdOf(content), bytes, undefined);
+    this.#keep(output, displayIdOf(content), bytes, undefined, note);
   }
 
-  #keep(output: NotebookOutput, displayId: string, bytes: number, text?: TerminalText): void {
+  #keep(
+    output: NotebookOutput,
+    displayId: string,
+    bytes: number,
+    text?: TerminalText,
+    note?: NoteKind,
+  ): void {
     if (this.#bytes + bytes > MAX_BYTES) {
       this.#leftOut++;
       return;
     }
     this.#bytes += bytes + displayId.length;
-    this.#shown.push({ output, displayId, text, bytes });
+    this.#shown.push({ output, displayId, text, note, bytes });
   }
 }
 

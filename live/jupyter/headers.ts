@@ -49,13 +49,3 @@ export function bytesOf(text: string): Uint8Array {
 export function textOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
 }
-
-/** Creates an iopub `stream` message in response to the request with header `parent`. */
-export function streamNote(
-  text: string,
-  parent: Uint8Array,
-  session: string,
-  name: 'stdout' | 'stderr' = 'stderr',
-): JupyterMessage {
-  return messageOf({ header: newHeader('stream', session), parent, content: { name, text } });
-}

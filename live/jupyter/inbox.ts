@@ -1,7 +1,8 @@
 import { defaultsOf, optionsOf } from '../limits.ts';
 import { readField } from './fields.ts';
-import { messageOf, newHeader, streamNote } from './headers.ts';
+import { messageOf, newHeader } from './headers.ts';
 import { type Channel, type JupyterMessage, sizeOf } from './message.ts';
+import { streamNote } from './notes.ts';
 
 const INBOX = {
   maxQueuedBytes: [64 * 2 ** 20, 'largest size of client messages waiting for a kernel process'],
@@ -37,8 +38,7 @@ export function refusalOf(
   session: string,
 ): [Channel, JupyterMessage] {
   const type = readField(parent, 'msg_type') ?? '';
-  if (!type.endsWith('_request'))
-    return ['iopub', streamNote(`NotebookOS: ${WHY}\n`, parent, session)];
+  if (!type.endsWith('_request')) return ['iopub', streamNote('limit', WHY, parent, session)];
   const header = newHeader(type.replace(/request$/, 'reply'), session);
   const content = { status: 'error', ename: 'KernelBusy', evalue: WHY, traceback: [] };
   return [channel, messageOf({ header, parent, content })];

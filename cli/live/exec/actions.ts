@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { text as readAll } from 'node:stream/consumers';
 import { NbosError } from '../../../core/errors.ts';
+import { signed } from '../../../live/jupyter/notes.ts';
 import {
   type Arguments,
   demandedText,
@@ -167,7 +168,7 @@ function conclude(
   if (isSet(given, 'json')) printResult(given, '', { kernel, id, state, count, ...printed, cells });
   else if (isUnfinished({ state })) {
     const command = logsCommand(kernel, id);
-    printNote(given, `NotebookOS: the cell is still ${state}. To see its output: ${command}`);
+    printNote(given, signed(`the cell is still ${state}. To see its output: ${command}`));
   } else if (state === 'aborted' && !printer.hasError)
     printer.note(
       'the cell was cancelled: a cell before it failed, or its kernel or server was stopped.',

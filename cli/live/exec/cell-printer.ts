@@ -1,5 +1,6 @@
 import { stripVTControlCharacters } from 'node:util';
 import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
+import { signed } from '../../../live/jupyter/notes.ts';
 import { type Arguments, isSet, textOf as optionOf, printNote, switchOf } from '../../arguments.ts';
 import { ended, outputsText, textOf } from '../inspect/outputs-text.ts';
 import { FoldedText } from './folded-text.ts';
@@ -65,7 +66,7 @@ export class CellPrinter {
   }
 
   note(text: string): void {
-    printNote(this.#given, text.startsWith('NotebookOS') ? text : `NotebookOS: ${text}`);
+    printNote(this.#given, signed(text));
   }
 
   add(output: NotebookOutput): void {

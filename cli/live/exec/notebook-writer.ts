@@ -5,7 +5,6 @@ import { isWidgetBar, WIDGET_VIEW } from '../../../live/jupyter/widget-bars.ts';
 import { isUnfinished } from '../inspect/kept-outputs.ts';
 import type { NotebookFile } from '../inspect/notebook-file.ts';
 import { asStored, codeCell, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
-import { textOf } from '../inspect/outputs-text.ts';
 import {
   type AppendedEntry,
   hasJournal,
@@ -20,11 +19,6 @@ import type { Outcome } from './sent-cell.ts';
 
 /** A sent cell that the gateway still does not list after this time is considered lost. */
 const MAX_ARRIVAL_MS = 60_000;
-/**
- * Matches the notes that NotebookOS prints for the user. They concern a single run, so they are not
- * saved in the notebook.
- */
-const NOTE_LINES = /^NotebookOS: .*\n?/gm;
 
 const UNDO_HINT = 'Its changes to variables stay. To make them match the file, run %undo.';
 
@@ -160,8 +154,8 @@ export class NotebookWriter {
       const record = records.find(({ msgId }) => msgId === id);
       if (record ? isUnfinished(record) : !isOwn && Date.now() - sent.sentAt < MAX_ARRIVAL_MS)
         continue;
-      const kept = record ? await this.#client.outputs(this.#kernel, id) : [];
-      const outputs = withoutNotes(kept as readonly NotebookOutput[]).map(withBarAsText);
+      const kept = record ? await this.#client.outputs(this.#kernel, id, { forFile: true }) : [];
+      const outputs = (kept as readonly NotebookOutput[]).map(withBarAsText);
       const isOk = record?.state === 'ok' && !outputs.some((each) => each.output_type === 'error');
       const what = isOwn ? 'the cell' : `the earlier cell ${id}`;
       if (record === undefined)
@@ -272,18 +266,4 @@ function withBarAsText(output: NotebookOutput): NotebookOutput {
   if (output.output_type !== 'display_data' || !isWidgetBar(output.data)) return output;
   const { [WIDGET_VIEW]: _view, ...data } = output.data;
   return { ...output, data };
-}
-
-function withoutNotes(outputs: readonly NotebookOutput[]): NotebookOutput[] {
-  return outputs.flatMap((output) => {
-    if (output.output_type === 'stream' && output.name === 'stderr') {
-      const text = output.text.replace(NOTE_LINES, '');
-      return text === '' ? [] : { ...output, text };
-    }
-    if (output.output_type !== 'display_data') return output;
-    const { 'text/plain': plain, ...richer } = output.data;
-    const text = textOf(plain);
-    const isEmpty = text === '' && Object.keys(richer).length === 0;
-    return isEmpty || text.startsWith('NotebookOS') ? [] : output;
-  });
 }

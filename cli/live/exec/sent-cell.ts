@@ -8,8 +8,8 @@ import { displayIdOf, type NotebookOutput } from '../../../live/jupyter/folded-o
 import type { GuestReply } from '../../../live/jupyter/guest.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { JupyterMessage } from '../../../live/jupyter/message.ts';
+import { displayedNote } from '../../../live/jupyter/notes.ts';
 import { WidgetBars } from '../../../live/jupyter/widget-bars.ts';
-import { textOf } from '../inspect/outputs-text.ts';
 import type { CellPrinter } from './cell-printer.ts';
 
 /** How long the gateway may take to list a cell that was sent to it. */
@@ -17,8 +17,6 @@ const MAX_ARRIVAL_MS = 20_000;
 const POLL_MS = 50;
 /** Displays that are updated beyond this number are printed at each update, not once at the end. */
 const MAX_UPDATED = 100;
-/** The display ids of the gateway's own notices under a cell begin so. */
-const NOTICE_ID = 'nbos-';
 const OUTPUTS = new Set(['stream', 'display_data', 'execute_result', 'error']);
 
 export interface Outcome extends Pick<CellRecord, 'state' | 'count'> {
@@ -104,14 +102,14 @@ export class SentCell {
     if (readField(message.parent, 'msg_id') !== this.#id) return;
     const content = parseObject(message.content);
     const bar = this.#bars.follow(type, message.content);
+    const note = displayedNote(message);
     if (content === undefined) this.#printer.note('an output was too large to be read.');
     else if (bar !== undefined) this.#showBar(bar.update, bar.end);
     else if (type === 'execute_reply') {
       this.#reply = content;
       this.#guest = parseObject(message.metadata)?.['nbos'] as GuestReply | undefined;
     } else if (type === 'status') this.#isIdle ||= content['execution_state'] === 'idle';
-    else if (displayIdOf(content).startsWith(NOTICE_ID))
-      this.#showNotice(textOf(Object(content['data'])['text/plain']));
+    else if (note !== undefined) this.#showNotice(note.text);
     else if (type === 'display_data' && this.#holdsBar(content)) return;
     else this.#show(type, content);
     if (this.#reply !== undefined && this.#isIdle) this.#conclude(this.#reply);

@@ -1,3 +1,4 @@
+import { signed } from '../../../live/jupyter/notes.ts';
 import type { OutputFolder } from './output-folder.ts';
 
 /** A long text keeps this many characters of its start, and as many of its end. */
@@ -34,7 +35,7 @@ export class ShortenedText {
   close(): void {
     const whole = this.file === undefined ? '' : ` The whole text is in ${this.file}`;
     if (this.#leftOut > 0)
-      this.#pass(`\n[NotebookOS: ${this.#leftOut} characters are left out here.${whole}]\n`);
+      this.#pass(`\n[${signed(`${this.#leftOut} characters are left out here.${whole}`)}]\n`);
     this.#pass(this.#tail);
   }
 }

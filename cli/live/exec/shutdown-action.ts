@@ -1,5 +1,6 @@
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
+import { signed } from '../../../live/jupyter/notes.ts';
 import { type Arguments, demandedText, isSet, printNote, printResult } from '../../arguments.ts';
 import { connect } from '../inspect/inspect-actions.ts';
 import { kernelOf } from './notebook-kernel.ts';
@@ -20,7 +21,7 @@ export async function shutDown(given: Arguments): Promise<void> {
   });
   const keptDays = (await client.status()).kernels.find(({ id }) => id === kernel)?.keptDays;
   const deletes = isSet(given, 'delete');
-  const note = (text: string): void => printNote(given, `NotebookOS: ${text}`);
+  const note = (text: string): void => printNote(given, signed(text));
   const noteFailure = (error: unknown): void => {
     if (!(error instanceof NbosError)) throw error;
     note(`the notebook is not up to date: ${error.message}.`);

@@ -7,6 +7,7 @@ import { AdminClient } from '../../../live/client/admin-client.ts';
 import { findSystem } from '../../../live/client/running.ts';
 import { fileIdAt } from '../../../live/files/notebook-identity.ts';
 import { type JobRequest, readHints } from '../../../live/gateway/index.ts';
+import { signed } from '../../../live/jupyter/notes.ts';
 import {
   type Arguments,
   demandedText,
@@ -30,7 +31,7 @@ export async function runJob(given: Arguments): Promise<void> {
   const retries = numberOf(given, 'retries') ?? 0;
   const takesInput = work.kind === 'command' && !isSet(given, 'detach') && retries === 0;
   if (!takesInput && (fstatSync(0).isFIFO() || fstatSync(0).isFile()))
-    printNote(given, 'NotebookOS: a notebook, or a job with --detach or --retries, gets no input.');
+    printNote(given, signed('a notebook, or a job with --detach or --retries, gets no input.'));
   const stdin = takesInput && !isInBackground();
   await submit(given, { ...work, retries, stdin, background: isSet(given, 'background') });
 }
@@ -137,7 +138,7 @@ async function submit(given: Arguments, request: Partial<JobRequest>): Promise<v
   const client = new AdminClient(findSystem());
   const [name, cwd] = [textOf(given, 'environment'), textOf(given, 'cwd') ?? process.cwd()];
   const environment = name ? { name } : await chooseEnvironment(client, { ...request, cwd });
-  if (environment.note) printNote(given, `NotebookOS: ${environment.note}`);
+  if (environment.note) printNote(given, signed(environment.note));
   const body = {
     ...request,
     gpus: numberOf(given, 'gpus') ?? request.gpus,

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { PassThrough, type Readable } from 'node:stream';
 import pLimit from 'p-limit';
 import type { JobStatus, TerminalSize } from '../../../live/api/job-types.ts';
+import { noteContent } from '../../../live/jupyter/notes.ts';
 import { type RemoteJob, write } from './remote-job.ts';
 
 /** This command's exit code when a job fails without an exit code. `docker run` also uses 125. */
@@ -112,7 +113,7 @@ export async function reportEnd({
   exitCode,
 }: JobStatus): Promise<number> {
   if (reason !== '' || state === 'cancelled')
-    await write(process.stderr, `NotebookOS: job ${id} ${state}${reason && `: ${reason}`}\n`);
+    await write(process.stderr, noteContent(`job ${id} ${state}${reason && `: ${reason}`}`).text);
   if (cause === 'time-limit') return TIMED_OUT;
   return state === 'cancelled' ? exitCode || CANCELLED : (exitCode ?? FAILED);
 }

@@ -9,6 +9,7 @@ import {
 } from '../../../live/api/job-types.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { HttpFailure } from '../../../live/client/failures.ts';
+import { noteContent } from '../../../live/jupyter/notes.ts';
 import { type Arguments, isSet, printNote } from '../../arguments.ts';
 
 /** How long a command waits for a gateway that restarts. */
@@ -35,7 +36,7 @@ export class RemoteJob {
   }
 
   note(text: string): void {
-    if (!isSet(this.#given, 'quiet')) process.stderr.write(`NotebookOS: ${text}\n`);
+    if (!isSet(this.#given, 'quiet')) process.stderr.write(noteContent(text).text);
   }
 
   /** Prints the last lines of the job's output, and makes `print` go on after them. */

@@ -1,5 +1,7 @@
+import { parseHeader } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../../live/jupyter/message.ts';
+import { displayNote, type Note } from '../../../live/jupyter/notes.ts';
 import type { Relay } from './relay.ts';
 
 /** Answers a client's requests in the relay, when no kernel can. */
@@ -36,6 +38,17 @@ export class LocalAnswers {
   emit(channel: Channel, request: JupyterMessage, type: string, content: object): void {
     const header = newHeader(type, this.#session);
     this.#relay.answer(channel, messageOf({ header, parent: request.header, content }), header);
+  }
+
+  /** Shows a note under a request, in place of its earlier note with this id if `isUpdate`. */
+  note(request: JupyterMessage, note: Note, id: string, isUpdate: boolean): void {
+    const message = displayNote(note, {
+      parent: request.header,
+      session: this.#session,
+      id,
+      isUpdate,
+    });
+    this.#relay.answer('iopub', message, parseHeader(message.header)!);
   }
 
   #reply(channel: Channel, request: JupyterMessage, type: string, content: object): void {

@@ -78,10 +78,12 @@ export class PendingKernel implements Relayed {
 
   #show(request: Request, type: string, text: string): void {
     if (!request.isCell) return;
-    this.#local.emit('iopub', request.message, type, {
-      data: { 'text/plain': `NotebookOS: ${text}` },
-      metadata: {},
-      transient: { display_id: `nbos-wait-${parseHeader(request.message.header)?.msg_id}` },
-    });
+    const id = `nbos-wait-${parseHeader(request.message.header)?.msg_id}`;
+    this.#local.note(
+      request.message,
+      { kind: 'waiting', text },
+      id,
+      type === 'update_display_data',
+    );
   }
 }

@@ -11,10 +11,10 @@ import { Periodic } from '../../async/periodic.ts';
 import { setAnswerTimeout } from '../../async/timeout.ts';
 import type { Grant, Rights } from '../../grants/grant.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
-import { bytesOf, streamNote } from '../../jupyter/headers.ts';
+import { bytesOf } from '../../jupyter/headers.ts';
 import { refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { lossNote } from '../../jupyter/notes.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import { mergeDeltas } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
@@ -431,8 +431,8 @@ export class ProcessRuntime implements KernelRuntime {
     this.#shownGpus = devices.join();
     const notify = (): void => {
       if (devices.every((number, at) => number === at)) return;
-      const text = `NotebookOS: CUDA_VISIBLE_DEVICES cannot be set in this kernel. Use only GPU ${devices.join(', ')}, as nvidia-smi numbers them.\n`;
-      this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
+      const text = `CUDA_VISIBLE_DEVICES cannot be set in this kernel. Use only GPU ${devices.join(', ')}, as nvidia-smi numbers them.`;
+      this.#options.events.message('iopub', streamNote('gpu', text, header, 'nbos'));
     };
     const code = gpuStatement(kernel.language, devices);
     if (code === undefined) notify();
@@ -456,14 +456,15 @@ export class ProcessRuntime implements KernelRuntime {
   ): void {
     if (parseObject(bytesOf(request.content))?.['silent']) return;
     const text = this.#unsavedNotes.after(delta, error);
-    if (text !== '') this.#options.events.message('iopub', streamNote(text, header, 'nbos'));
+    if (text !== '')
+      this.#options.events.message('iopub', streamNote('variables', text, header, 'nbos'));
   }
 
   /** The cell has replied, but its `idle` is missing: the connection for outputs may be closed. */
   async #checkOutputs(kernel: BareKernel, header: Uint8Array): Promise<void> {
     if (await kernel.publishes()) return;
-    const text = `NotebookOS: outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.\n`;
-    this.#options.events.message('iopub', lossNote(text, header, 'nbos'));
+    const text = `outputs were lost here, probably because one was larger than frameBytes (${this.#limits.frameBytes}) or had too many buffers.`;
+    this.#options.events.message('iopub', streamNote('output-lost', text, header, 'nbos'));
     await kernel.subscribeAgain();
   }
 

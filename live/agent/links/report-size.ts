@@ -1,5 +1,6 @@
 import { readField } from '../../jupyter/fields.ts';
 import { bytesOf } from '../../jupyter/headers.ts';
+import { signed } from '../../jupyter/notes.ts';
 import type { DecidedCell, KernelReport } from '../../wire/messages.ts';
 
 const SHORT_REPLY_CHARS = 1_000;
@@ -67,8 +68,9 @@ function withShortReply(cell: DecidedCell): DecidedCell {
   const whole = bytesOf(entry.reply.content);
   const field = (name: string): string | undefined => readField(whole, name)?.slice(0, NAME_CHARS);
   const [status = 'ok', ename, evalue = ''] = ['status', 'ename', 'evalue'].map(field);
-  const note =
-    "NotebookOS: this reply's details were left out: its host's report exceeded reportBytes.";
+  const note = signed(
+    "this reply's details were left out: its host's report exceeded reportBytes.",
+  );
   const content = JSON.stringify({
     status,
     execution_count: count,

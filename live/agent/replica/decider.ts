@@ -2,8 +2,9 @@ import { NbosError } from '../../../core/errors.ts';
 import { workOf } from '../../api/job-types.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { type GuestReply, isFromGuest } from '../../jupyter/guest.ts';
-import { bytesOf, streamNote, textOf } from '../../jupyter/headers.ts';
+import { bytesOf, textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { signed, streamNote } from '../../jupyter/notes.ts';
 import type {
   AbortEntry,
   AbortReason,
@@ -161,8 +162,8 @@ export class Decider {
     if (this.#hasToldFull) return;
     this.#hasToldFull = true;
     const { kernel, table, outputs } = this.#deps;
-    const text = `NotebookOS: your latest cells are not saved: ${message}. Cells go on, but a crash or a shutdown can lose their changes. Saving resumes when there is room.\n`;
-    outputs.add(streamNote(text, bytesOf(table.log.running!.submit.header), kernel));
+    const text = `your latest cells are not saved: ${message}. Cells go on, but a crash or a shutdown can lose their changes. Saving resumes when there is room.`;
+    outputs.add(streamNote('variables', text, bytesOf(table.log.running!.submit.header), kernel));
   }
 
   /**
@@ -258,7 +259,9 @@ function replyOf(
   const [status = 'ok', ename, evalue] = ['status', 'ename', 'evalue'].map(short);
   const error = ename === undefined ? {} : { ename, evalue: evalue ?? '', traceback: [] };
   // Notebooks show a `page` payload under the cell, as they do for `name??`.
-  const note = `NotebookOS: the reply was longer than replyBytes (${maxBytes}); its details were left out.`;
+  const note = signed(
+    `the reply was longer than replyBytes (${maxBytes}); its details were left out.`,
+  );
   const page = { source: 'page', data: { 'text/plain': note }, start: 0 };
   const rest = { payload: [page], user_expressions: {} };
   return {

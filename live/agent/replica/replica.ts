@@ -6,8 +6,9 @@ import { workOf } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { isFromGuest } from '../../jupyter/guest.ts';
-import { bytesOf, streamNote } from '../../jupyter/headers.ts';
+import { bytesOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { type NoteKind, streamNote } from '../../jupyter/notes.ts';
 import { OpenPrompt } from '../../jupyter/open-prompt.ts';
 import { filesOf } from '../../log/delta.ts';
 import {
@@ -242,7 +243,7 @@ export class KernelReplica implements Replica, GroupMachine {
         await this.#saving.fetchHistory();
       },
       runCommand: async (command) => {
-        if (command.name === 'undo') this.#say(await this.#verifyKept());
+        if (command.name === 'undo') this.#say('variables', await this.#verifyKept());
         const mayLoadAhead = this.#options.preloader && this.#verifier.status !== undefined;
         const loadSuccessor = mayLoadAhead
           ? (delta: Delta) => this.#successor.load(delta)
@@ -314,7 +315,7 @@ export class KernelReplica implements Replica, GroupMachine {
     if (cell && isFromGuest(cell.submit)) warning += await prepareUndo(parts, this.#isSaved);
     if (cell === undefined || cell !== this.#cell || cell.start.cell === this.#lastWarned) return;
     if (warning !== '') this.#lastWarned = cell.start.cell;
-    this.#say(warning);
+    this.#say('variables', warning);
   }
 
   /**
@@ -511,7 +512,8 @@ export class KernelReplica implements Replica, GroupMachine {
     // The gateway runs cells here, so it has abandoned the restore that claimed the kernel.
     if (this.#options.saver?.isSuperseded(this.kernel)) this.#saving.takeBack();
     this.#outputs.begin(start!, submit);
-    if (submit.cell !== this.#lastStarted) this.#say(noteAfterStop(this.#log, start!.count));
+    if (submit.cell !== this.#lastStarted)
+      this.#say('kernel', noteAfterStop(this.#log, start!.count));
     this.#lastStarted = submit.cell;
     this.#process.prioritize();
     const fault = this.#faults.shift();
@@ -519,10 +521,10 @@ export class KernelReplica implements Replica, GroupMachine {
   }
 
   /** Shows a text under the running cell. */
-  #say(text: string): void {
+  #say(kind: NoteKind, text: string): void {
     const header = this.#log.running?.submit.header;
     if (text !== '' && header !== undefined)
-      this.#outputs.add(streamNote(text, bytesOf(header), this.kernel));
+      this.#outputs.add(streamNote(kind, text, bytesOf(header), this.kernel));
   }
 
   #onDecided(entry: EndEntry | AbortEntry): void {
@@ -980,7 +982,7 @@ export class KernelReplica implements Replica, GroupMachine {
     const { start, run, result } = this.#cell;
     if (this.#runsUsersCell && this.#isCellInProcess && result === undefined) {
       this.#decider.markInterrupted(start);
-      this.#say(INTERRUPT_NOTE);
+      this.#say('kernel', INTERRUPT_NOTE);
     }
     // A long cell may spend this share of its run time on saving before it replies.
     const savingMs = ((now() - (run?.at ?? now())) * limits.saveShare) / 2;

@@ -9,7 +9,7 @@ import { isEndedByStop, STOP_CAUSE, STOP_ERROR } from '../../log/server-stop.ts'
  */
 
 export const INTERRUPT_NOTE =
-  'NotebookOS: this cell is interrupted, because its server is being stopped or restarted.\n';
+  'this cell is interrupted, because its server is being stopped or restarted.';
 
 /**
  * The reply of an interrupted cell is always an error. Otherwise a library that catches
@@ -33,5 +33,5 @@ export function noteAfterStop(log: KernelLog, count: number): string {
   if (!wasStopped || lastCount !== count - 1) return '';
   // If the save has failed, as on a full disk, the Python helper's own note says what is lost.
   const kept = lagOf(log) === '' ? ' Your variables are as that cell left them.' : '';
-  return `NotebookOS: cell [${lastCount}] did not finish, because ${STOP_CAUSE}.${kept}\n`;
+  return `cell [${lastCount}] did not finish, because ${STOP_CAUSE}.${kept}`;
 }

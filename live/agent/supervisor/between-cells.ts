@@ -1,7 +1,8 @@
 import { parseObject, readField } from '../../jupyter/fields.ts';
-import { bytesOf, messageOf, newHeader, streamNote } from '../../jupyter/headers.ts';
+import { bytesOf, messageOf, newHeader } from '../../jupyter/headers.ts';
 import { isFull, refusalOf } from '../../jupyter/inbox.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import { pinReason } from '../../log/pins.ts';
 import { type GpuWish, isReturn } from '../../wire/gpu-return.ts';
 import type { KernelPosition } from '../../wire/messages.ts';
@@ -168,7 +169,7 @@ export class BetweenCells {
 
   #say(notice: keyof typeof NOTICES): void {
     const parent = this.#held[0]?.message.header ?? bytesOf(this.#lastHeader);
-    const message = streamNote(`NotebookOS: ${NOTICES[notice]}\n`, parent, this.#deps.kernel);
+    const message = streamNote('gpu', NOTICES[notice], parent, this.#deps.kernel);
     this.#deps.notify({ type: 'message', channel: 'iopub', message });
   }
 

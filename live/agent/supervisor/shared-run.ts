@@ -3,8 +3,9 @@ import { workOf } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
 import { isOverWithin } from '../../async/within.ts';
 import { parseObject } from '../../jupyter/fields.ts';
-import { bytesOf, streamNote } from '../../jupyter/headers.ts';
+import { bytesOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import { heldBy } from '../../log/pins.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
 import type { Room } from '../gpu/ledger/make-room.ts';
@@ -220,7 +221,7 @@ export class SharedRun {
 
   #say(text: string): void {
     const { kernel, notify } = this.#deps;
-    const message = streamNote(`NotebookOS: ${text}\n`, bytesOf(this.cell.submit.header), kernel);
+    const message = streamNote('gpu', text, bytesOf(this.cell.submit.header), kernel);
     notify({ type: 'message', channel: 'iopub', message });
   }
 }

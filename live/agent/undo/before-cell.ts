@@ -17,12 +17,12 @@ export async function prepareUndo(
   try {
     if (!isSaved) await saving.flush();
   } catch (error) {
-    return `NotebookOS: this cell cannot be undone, because the cells before it could not be saved (${(error as Error).message}).\n`;
+    return `this cell cannot be undone, because the cells before it could not be saved (${(error as Error).message}).`;
   }
   const { history, units, stateBytes } = table.log;
   const named = history.named.map((state) => history.tableOf(state));
   if (new Room(limits, named).admits(units)) return '';
-  return `NotebookOS: the variables take ${sizeText(stateBytes)}, and the undo history holds ${sizeText(limits.bytes)} (undoMb). A cell that changes more than that cannot be undone. "%keep NAME" keeps a state of any size.\n`;
+  return `the variables take ${sizeText(stateBytes)}, and the undo history holds ${sizeText(limits.bytes)} (undoMb). A cell that changes more than that cannot be undone. "%keep NAME" keeps a state of any size.`;
 }
 
 /**
@@ -30,7 +30,7 @@ export async function prepareUndo(
  * because of `problem`. Otherwise returns ''.
  */
 export function keptWarning(log: KernelLog, name: string, problem: string): string {
-  if (problem !== '') return `NotebookOS: "${name}" is kept, but ${problem}.\n`;
+  if (problem !== '') return `"${name}" is kept, but ${problem}.`;
   if (!pinsOf(log).some(({ kind }) => kind === 'unverified')) return '';
-  return `NotebookOS: the state "${name}" is not saved whole: ${listText(gapsOf(log), '; ')}.\n`;
+  return `the state "${name}" is not saved whole: ${listText(gapsOf(log), '; ')}.`;
 }

@@ -3,7 +3,7 @@ import type { NbosError } from '../../../core/errors.ts';
 import { parseHeader, parseObject } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { hasKind, withoutSender } from '../../jupyter/notes.ts';
+import { displayedNote, noteKindOf } from '../../jupyter/notes.ts';
 import type { KernelListener } from '../remote-kernel.ts';
 import { cellCode, WHY_NO_MEMORY } from './cell-code.ts';
 import type { WorkloadClock } from './clock.ts';
@@ -133,7 +133,7 @@ async function runCell(
       if (parseHeader(message.parent)?.msg_id !== header.msg_id) continue;
       late.refresh();
       hasStarted ||= msg_type === 'execute_input';
-      const isResumed = hasStarted && hasKind(message.metadata, 'over');
+      const isResumed = hasStarted && noteKindOf(message) === 'over';
       if (msg_type === 'execute_input' || isResumed) onState(session, 'running', cell);
       const reason = channel === 'iopub' ? waitReason(message) : '';
       if (reason !== '') onState(session, 'waiting', cell, reason);
@@ -167,8 +167,7 @@ function outcomeOf(reply: JupyterMessage, warn: Player['onWarning']): 'ok' | 'er
 }
 
 /** The first line of the gateway's notice that a cell waits. Returns '' for any other message. */
-function waitReason({ metadata, content }: JupyterMessage): string {
-  if (!hasKind(metadata, 'waiting')) return '';
-  const { data } = parseObject(content) as { data: Record<string, string> };
-  return withoutSender(data['text/plain']!.split('\n')[0]!);
+function waitReason(message: JupyterMessage): string {
+  const note = displayedNote(message);
+  return note?.kind === 'waiting' ? note.text.split('\n')[0]! : '';
 }

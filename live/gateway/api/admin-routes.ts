@@ -161,7 +161,8 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
         const kernel = own(context);
         const named = context.req.param('message') ?? '';
         const message = named === 'last' ? admin.cellsOf(kernel).at(-1)?.msgId : named;
-        const outputs = service.outputsOf(kernel, message ?? '');
+        const forFile = context.req.query('for') === 'file';
+        const outputs = service.outputsOf(kernel, message ?? '', { forFile });
         if (outputs === undefined) throw new Refusal(404, `No outputs of cell ${named} are kept`);
         return context.json({ message, outputs });
       },

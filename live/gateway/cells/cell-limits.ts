@@ -2,7 +2,7 @@ import { formatDuration } from '../../../core/config/duration.ts';
 import { stoodStillMs } from '../../../core/state/execution.ts';
 import { workOf } from '../../api/job-types.ts';
 import { Periodic } from '../../async/periodic.ts';
-import { streamNote } from '../../jupyter/headers.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -154,7 +154,8 @@ export class CellLimits {
 
   #say(kernel: LiveKernel, cell: Cell, what: string): void {
     const note = streamNote(
-      `NotebookOS: this ${workOf(kernel.meta)} ${what}.\n`,
+      'limit',
+      `this ${workOf(kernel.meta)} ${what}.`,
       headerOf(cell),
       kernel.id,
     );

@@ -3,7 +3,7 @@ import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/gpu.ts';
 import { hasRoomToAdopt } from '../../../core/state/room-to-adopt.ts';
 import { inBackground } from '../../async/background.ts';
-import { streamNote } from '../../jupyter/headers.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import type { StartEntry } from '../../log/entries.ts';
 import { ENDLESS_GRACE, gracePeriodOf } from '../../log/grace-period.ts';
 import { ALL_LOST, asSaved, lossesOf } from '../../log/losses.ts';
@@ -239,7 +239,7 @@ export class Cells {
     this.#sharing.answered(this.#options.loop.core.state, kernel, cell);
     const note = this.#gpuTypes.answered(kernel, cell);
     if (note !== '')
-      delivery.broadcast(kernel, streamNote(note, headerOf(cell), kernel.id), cell.cell);
+      delivery.broadcast(kernel, streamNote('gpu', note, headerOf(cell), kernel.id), cell.cell);
     remember(kernel, cell);
     noteAnswered(kernel, cell);
     kernel.audience.replay.decided(cell.cell);

@@ -1,5 +1,6 @@
 import { backoffMs } from '../../../core/backoff.ts';
-import { bytesOf, newHeader, streamNote } from '../../jupyter/headers.ts';
+import { bytesOf, newHeader } from '../../jupyter/headers.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import { isReturn, RETURN_SESSION } from '../../wire/gpu-return.ts';
 import type { KernelPosition } from '../../wire/messages.ts';
@@ -60,8 +61,8 @@ export class GpuReturns {
     const refusal = allowance.whyNot(kernel, need.gpuMillis);
     if (refusal === '') this.#submit(kernel, need, wantsGpu === 'room');
     else if (wantsGpu === 'turn') {
-      const text = `NotebookOS: a widget's callback cannot have a GPU: ${refusal}\n`;
-      delivery.broadcast(kernel, streamNote(text, bytesOf('{}'), kernel.id), -1);
+      const text = `a widget's callback cannot have a GPU: ${refusal}`;
+      delivery.broadcast(kernel, streamNote('limit', text, bytesOf('{}'), kernel.id), -1);
       cells.interrupt(kernel);
     }
   }

@@ -56,7 +56,7 @@ export class CellGpuTypes {
     if (!OUT_OF_MEMORY.test(`${ename} ${evalue}`)) return '';
     this.#outgrown.set(kernel, { hash: codeHashOf(cell), sizeMb });
     if (this.#larger(kernel, cell) === '') return '';
-    return `NotebookOS: this cell ran out of memory on a GPU of ${gbText(sizeMb)}. Run it again unchanged, and it gets a larger one.\n`;
+    return `this cell ran out of memory on a GPU of ${gbText(sizeMb)}. Run it again unchanged, and it gets a larger one.`;
   }
 }
 

@@ -1,6 +1,7 @@
 import { hasTooManyValues, MAX_VALUES, parseObject, readField } from '../../jupyter/fields.ts';
-import { streamNote, textOf } from '../../jupyter/headers.ts';
+import { textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { type NoteKind, streamNote } from '../../jupyter/notes.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import { CELL_ID_CHARS } from '../../log/history.ts';
 import { stopsLatecomer } from '../../log/queue-stop.ts';
@@ -149,11 +150,13 @@ export class Intake {
     const { delivery, allowance } = this.#options;
     const all = choice === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
     if (background && !allowance.takesTurns) all.push(NEEDS_FAIR_SHARE);
-    all.push(...missedNotes(kernel, cell));
-    if (all.length === 0) return;
-    const text = all.map((note) => `NotebookOS: ${note}\n`).join('');
+    const missed = missedNotes(kernel, cell);
+    if (all.length + missed.length === 0) return;
     delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
-    delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
+    const say = (kind: NoteKind, texts: readonly string[]): void =>
+      delivery.broadcast(kernel, streamNote(kind, texts, headerOf(cell), kernel.id), cell.cell);
+    if (all.length > 0) say('gpu', all);
+    if (missed.length > 0) say('output', missed);
   }
 
   /** Why a request is refused before it is parsed; '' if it is not. */

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
-import { streamNote } from '../../jupyter/headers.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import { lagOf } from '../../log/pins.ts';
 import type { SaveAnswer } from '../../wire/messages.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -140,11 +140,11 @@ export class SavedFirst {
     this.#options.log.warn({ err: error, kernel: kernel.id, host }, 'a cell was not saved');
     if (kernel.cells.get(cell.cell) !== cell) return;
     const text =
-      `NotebookOS: what this cell did to variables is on ${host} only, and lost with it: ` +
-      `the store did not take it (${code}: ${message}).\n`;
+      `what this cell did to variables is on ${host} only, and lost with it: ` +
+      `the store did not take it (${code}: ${message}).`;
     this.#options.delivery.broadcast(
       kernel,
-      streamNote(text, headerOf(cell), kernel.id),
+      streamNote('variables', text, headerOf(cell), kernel.id),
       cell.cell,
     );
   }

@@ -3,7 +3,7 @@ import { type Execution, isLeasedLate, stoodStillMs } from '../../../core/state/
 import { FREE_GPU_ADVICE } from '../../../core/wait-text.ts';
 import { workOf } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
-import { notice } from '../delivery/answers.ts';
+import { displayNote, type Note } from '../../jupyter/notes.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
@@ -66,11 +66,10 @@ export class SuspensionNotices {
     const report = execution.state === 'suspended' ? loop.core.whyWaits(execution) : undefined;
     const isForCells = report?.cause === 'running-cells' || report?.cause === 'waiting-cell';
     const holders = isForCells ? ' that other cells hold' : '';
-    let since = `NotebookOS: suspended for ${secondsIn(ms)} so far.`;
-    if (isForMemory(execution))
-      since = `NotebookOS: waiting ${secondsIn(ms)} so far for GPU memory${holders}.`;
+    let since = `suspended for ${secondsIn(ms)} so far.`;
+    if (isForMemory(execution)) since = `waiting ${secondsIn(ms)} so far for GPU memory${holders}.`;
     else if (isLeasedLate(execution))
-      since = `NotebookOS: this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`;
+      since = `this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`;
     if (execution.state === 'running')
       return [
         since,
@@ -114,7 +113,13 @@ export class SuspensionNotices {
     if (turn.pause === undefined) {
       if (told === undefined || told.resumedAt !== undefined) return;
       this.#told.set(cell, { ...told, resumedAt: now });
-      this.#send(kernel, cell, told.id, resumedText(kernel, cell, execution, now), true);
+      this.#send(
+        kernel,
+        cell,
+        told.id,
+        { kind: 'resumed', text: resumedText(kernel, cell, execution, now) },
+        true,
+      );
       return;
     }
     const stoppedAt = suspendedSince(cell, execution);
@@ -128,7 +133,8 @@ export class SuspensionNotices {
     // If only the duration has changed, update less often the longer the suspension lasts.
     if (isLast && text === told.text && sinceMs < (now - stoppedAt) / 10) return;
     // Jupyter cannot move or delete an output, so empty the old notice and add a new one.
-    if (told !== undefined && !isLast) this.#send(kernel, cell, told.id, '', true);
+    if (told !== undefined && !isLast)
+      this.#send(kernel, cell, told.id, { kind: 'suspended', text: '' }, true);
     const id = `nbos-suspended-${cell.cell}-${after}`;
     this.#told.set(cell, {
       text,
@@ -139,7 +145,7 @@ export class SuspensionNotices {
       resumedAt: undefined,
       isForMemory: isForMemory(execution),
     });
-    this.#send(kernel, cell, id, `${head} ${text}`, isLast);
+    this.#send(kernel, cell, id, { kind: 'suspended', text: `${head} ${text}` }, isLast);
   }
 
   #shouldStartAgain(execution: Execution): boolean {
@@ -161,10 +167,8 @@ export class SuspensionNotices {
     if (applies === this.#advised.has(cell)) return;
     if (applies) this.#advised.add(cell);
     else this.#advised.delete(cell);
-    const text = applies
-      ? `NotebookOS: this cell takes turns with another one. ${FREE_GPU_ADVICE}`
-      : '';
-    this.#send(kernel, cell, `nbos-free-gpu-${cell.cell}`, text, !applies);
+    const text = applies ? `this cell takes turns with another one. ${FREE_GPU_ADVICE}` : '';
+    this.#send(kernel, cell, `nbos-free-gpu-${cell.cell}`, { kind: 'gpu', text }, !applies);
   }
 
   /** Call before the cell's reply. Adds a hint to an error that a suspension may have caused. */
@@ -176,8 +180,9 @@ export class SuspensionNotices {
     const { id, stoppedAt, resumedAt = now } = told;
     const time = secondsIn(resumedAt - stoppedAt);
     const what = told.isForMemory ? `waited ${time} for GPU memory` : `was suspended for ${time}`;
-    const was = `NotebookOS: this ${workOf(kernel.meta)} ${what}`;
-    if (told.resumedAt === undefined) this.#send(kernel, cell, id, `${was}.`, true);
+    const was = `this ${workOf(kernel.meta)} ${what}`;
+    if (told.resumedAt === undefined)
+      this.#send(kernel, cell, id, { kind: 'resumed', text: `${was}.` }, true);
     if (cell.decision?.type !== 'end') return;
     const reply = Buffer.from(cell.decision.reply.content);
     const [status, name, value] = ['status', 'ename', 'evalue'].map((key) => readField(reply, key));
@@ -187,12 +192,12 @@ export class SuspensionNotices {
     const hint =
       `${was}, until ${secondsIn(now - resumedAt)} before this error.\n` +
       'If a timeout expired or a connection closed meanwhile, make the code reconnect and retry.';
-    this.#send(kernel, cell, `nbos-resumed-${cell.cell}`, hint, false);
+    this.#send(kernel, cell, `nbos-resumed-${cell.cell}`, { kind: 'resumed', text: hint }, false);
   }
 
-  #send(kernel: LiveKernel, cell: Cell, id: string, text: string, isUpdate: boolean): void {
+  #send(kernel: LiveKernel, cell: Cell, id: string, note: Note, isUpdate: boolean): void {
     if (!isInteractive(cell.submit)) return;
-    const message = notice(kernel.id, headerOf(cell), id, text, isUpdate);
+    const message = displayNote(note, { parent: headerOf(cell), session: kernel.id, id, isUpdate });
     this.#options.delivery.broadcast(kernel, message, cell.cell);
   }
 }
@@ -216,9 +221,9 @@ function resumedText(kernel: LiveKernel, cell: Cell, execution: Execution, now: 
   const times = suspendedMs > suspensionMs ? `more than ${seen}` : seen;
   const total = secondsIn(suspendedMs + stoodStillMs(execution, now));
   if (execution.reason === 'waited-for-memory')
-    return `NotebookOS: this ${workOf(kernel.meta)} waited ${total} for GPU memory.`;
-  if (isLeasedLate(execution)) return `NotebookOS: got its GPUs after ${total}.`;
-  return `NotebookOS: this ${workOf(kernel.meta)} was suspended ${times} for other notebooks, for ${total} in all.`;
+    return `this ${workOf(kernel.meta)} waited ${total} for GPU memory.`;
+  if (isLeasedLate(execution)) return `got its GPUs after ${total}.`;
+  return `this ${workOf(kernel.meta)} was suspended ${times} for other notebooks, for ${total} in all.`;
 }
 
 function secondsIn(ms: number): string {

@@ -1,10 +1,9 @@
 import type { ParkExecution, ResumeExecution } from '../../../core/effects.ts';
 import { bitsOf } from '../../../core/state/gpu.ts';
 import { workOf } from '../../api/job-types.ts';
+import { displayNote, streamNote } from '../../jupyter/notes.ts';
 
-import { streamNote } from '../../jupyter/headers.ts';
 import type { AnswerTo, KernelPosition } from '../../wire/messages.ts';
-import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
@@ -104,8 +103,8 @@ export class Suspensions {
     cell.gpuReason = 'it called CUDA while it ran';
     // A call of CUDA cannot be interrupted, so even a cell over its quota needs the GPUs to stop.
     if (limit !== '') {
-      const text = `NotebookOS: this cell is interrupted, because it needs a GPU: ${limit}\n`;
-      delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
+      const text = `this cell is interrupted, because it needs a GPU: ${limit}`;
+      delivery.broadcast(kernel, streamNote('limit', text, headerOf(cell), kernel.id), cell.cell);
       cells.interrupt(kernel);
     }
     loop.post({ kind: 'execution-yielded', execution, ticket, needs });
@@ -128,9 +127,12 @@ export class Suspensions {
 
   #notifyRefusal(kernel: LiveKernel, cell: Cell, reason: string): void {
     if (kernel.running !== cell || !isInteractive(cell.submit)) return;
-    const text = `NotebookOS: another notebook had to wait for GPUs, because this ${workOf(kernel.meta)} could not be suspended: ${reason}.`;
+    const text = `another notebook had to wait for GPUs, because this ${workOf(kernel.meta)} could not be suspended: ${reason}.`;
     const id = `nbos-unsuspended-${cell.cell}`;
-    const message = notice(kernel.id, headerOf(cell), id, text, this.#refused.has(cell));
+    const message = displayNote(
+      { kind: 'gpu', text },
+      { parent: headerOf(cell), session: kernel.id, id, isUpdate: this.#refused.has(cell) },
+    );
     this.#refused.add(cell);
     this.#options.delivery.broadcast(kernel, message, cell.cell);
   }

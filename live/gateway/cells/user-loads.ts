@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import { streamNote } from '../../jupyter/headers.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import type { UserLoad } from '../../wire/user-load.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { headerOf } from '../kernels/cell.ts';
@@ -33,13 +33,17 @@ function notifyKill({ table, delivery, log }: UserLoadParts, host: string, load:
   const limit =
     limits.memoryMb > 0 ? `You had reached your limit of ${limits.memoryMb} MB, or the` : 'The';
   const text =
-    `NotebookOS: one of your processes on ${host} was killed for lack of memory. ${limit} server ` +
-    'ran out, which costs its largest user a process. Use fewer workers, or close other notebooks.\n';
+    `one of your processes on ${host} was killed for lack of memory. ${limit} server ` +
+    'ran out, which costs its largest user a process. Use fewer workers, or close other notebooks.';
   for (const kernel of table) {
     const { meta, running, notices, isJob, isRetained } = kernel;
     if (meta.userId !== user || isJob || isRetained || kernel.front()?.host !== host) continue;
     if (running !== undefined)
-      delivery.broadcast(kernel, streamNote(text, headerOf(running), kernel.id), running.cell);
+      delivery.broadcast(
+        kernel,
+        streamNote('memory', text, headerOf(running), kernel.id),
+        running.cell,
+      );
     else if (!notices.has('memory')) notices.add({ kind: 'memory', text });
   }
 }

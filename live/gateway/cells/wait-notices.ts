@@ -4,10 +4,8 @@ import { gpuTypeText, isOfGpuType } from '../../../core/state/gpu-types.ts';
 import { gpusText } from '../../../core/text.ts';
 import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
 import { workOf } from '../../api/job-types.ts';
-import { streamNote } from '../../jupyter/headers.ts';
-import { type WaitKind, withKind } from '../../jupyter/notes.ts';
+import { displayNote, streamNote, type WaitKind } from '../../jupyter/notes.ts';
 import { lossesInSleep } from '../../log/losses.ts';
-import { notice } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import { shortageNotice } from '../hosts/shortage.ts';
@@ -16,12 +14,7 @@ import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { awayNotice } from '../kernels/lifecycle/away.ts';
 import { scalesToZero } from '../kernels/lifecycle/scale-to-zero.ts';
-import {
-  concernsJobs,
-  isWarning,
-  type KernelNotice,
-  noticeText,
-} from '../kernels/pending-notices.ts';
+import { concernsJobs, isWarning, type KernelNotice, noteFor } from '../kernels/pending-notices.ts';
 import { isCounted, isInteractive } from '../kernels/request.ts';
 import type { Allowance } from './allowance.ts';
 import { lossesAfter } from './loss-stop.ts';
@@ -50,7 +43,7 @@ interface HostNotices {
 }
 
 function backText(kernel: LiveKernel): string {
-  return `NotebookOS: a host of this ${workOf(kernel.meta)} was out of reach for a while.`;
+  return `a host of this ${workOf(kernel.meta)} was out of reach for a while.`;
 }
 
 function because(why: string, hint?: string): Wait {
@@ -68,7 +61,7 @@ export class WaitNotices {
   readonly #afterMs: number;
   readonly #allowance: Allowance;
   readonly #hostNotices: HostNotices;
-  readonly #secretsNote: (kernel: LiveKernel) => string;
+  readonly #secretsNotes: (kernel: LiveKernel) => readonly string[];
   readonly #kernels = new Set<LiveKernel>();
   /** the notice that a cell has woken its kernel, which stays if the cell then waits for GPUs */
   readonly #woke = new WeakMap<Cell, string>();
@@ -84,9 +77,9 @@ export class WaitNotices {
     afterMs: number,
     allowance: Allowance,
     hostNotices: HostNotices,
-    secretsNote = (_: LiveKernel): string => '',
+    secretsNotes = (_: LiveKernel): readonly string[] => [],
   ) {
-    this.#secretsNote = secretsNote;
+    this.#secretsNotes = secretsNotes;
     this.#hostNotices = hostNotices;
     this.#allowance = allowance;
     this.#core = core;
@@ -157,7 +150,7 @@ export class WaitNotices {
 
   #sayCutOff(kernel: LiveKernel, cell: Cell): void {
     const text =
-      `NotebookOS: this ${workOf(kernel.meta)} may be paused, because a host is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
+      `this ${workOf(kernel.meta)} may be paused, because a host is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
     if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
     this.#send(kernel, cell, text, 'cut-off');
   }
@@ -186,11 +179,16 @@ export class WaitNotices {
 
   #send(kernel: LiveKernel, cell: Cell, text: string, kind: WaitKind = 'over'): void {
     const id = `nbos-wait-${cell.cell}`;
-    const whole = [this.#woke.get(cell), text].filter(Boolean).join('\n');
-    const message = notice(kernel.id, headerOf(cell), id, whole, cell.noticed);
+    const note = { kind, text: [this.#woke.get(cell), text].filter(Boolean).join('\n') };
+    const message = displayNote(note, {
+      parent: headerOf(cell),
+      session: kernel.id,
+      id,
+      isUpdate: cell.noticed,
+    });
     cell.noticed = true;
     this.#said.set(cell, { kind, text });
-    this.#delivery.broadcast(kernel, withKind(message, kind), cell.cell);
+    this.#delivery.broadcast(kernel, message, cell.cell);
   }
 
   /** Shows any pending notice of the kernel whose cell has started. */
@@ -199,7 +197,7 @@ export class WaitNotices {
     // A cell that an earlier gateway has started may lose its host too.
     this.watch(kernel);
     if (isCounted(cell.submit)) {
-      notices.add({ kind: 'secrets', text: this.#secretsNote(kernel) });
+      for (const text of this.#secretsNotes(kernel)) notices.add({ kind: 'secrets', text });
       // The notice for a reopened notebook already says what state the kernel has, so skip the
       // separate notice about waking from hibernation.
       if (notices.has('reopened') && !kernel.holds && !kernel.report.unloaded) notices.slept(false);
@@ -208,7 +206,12 @@ export class WaitNotices {
       const all = notices.take().filter((each) => !kernel.isJob || concernsJobs(each));
       for (const each of all.filter((each) => !isWarning(each))) {
         const id = `nbos-${each.kind}-${cell.cell}`;
-        const message = notice(kernel.id, headerOf(cell), id, noticeText(each), false);
+        const message = displayNote(noteFor(each), {
+          parent: headerOf(cell),
+          session: kernel.id,
+          id,
+          isUpdate: false,
+        });
         this.#delivery.broadcast(kernel, message, cell.cell);
       }
       this.#warn(kernel, cell, all.filter(isWarning));
@@ -219,7 +222,7 @@ export class WaitNotices {
         kernel.report.unloaded === undefined ? '' : ` except for ${kernel.report.unloaded}`;
       const { slept } = kernel.life;
       const why = slept === undefined ? '' : ` It had hibernated because ${slept.reason}.`;
-      const text = `NotebookOS: the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its variables${except}.${lost}${why}`;
+      const text = `the kernel woke from hibernation in ${this.#secondsOf(kernel, cell)} s, with its variables${except}.${lost}${why}`;
       this.#send(kernel, cell, text);
       this.#woke.set(cell, text);
     }
@@ -228,13 +231,17 @@ export class WaitNotices {
 
   #warn(kernel: LiveKernel, cell: Cell, notices: readonly KernelNotice[]): void {
     const shown = notices.filter((each) => !kernel.isJob || concernsJobs(each));
-    const text = shown.map(noticeText).join('');
-    if (text !== '')
-      this.#delivery.broadcast(kernel, streamNote(text, headerOf(cell), kernel.id), cell.cell);
+    for (const { kind, text } of shown.map(noteFor))
+      if (text !== '')
+        this.#delivery.broadcast(
+          kernel,
+          streamNote(kind, text, headerOf(cell), kernel.id),
+          cell.cell,
+        );
   }
 
   #sayStarted(kernel: LiveKernel, cell: Cell): void {
-    this.#send(kernel, cell, `NotebookOS: started after ${this.#secondsOf(kernel, cell)} s.`);
+    this.#send(kernel, cell, `started after ${this.#secondsOf(kernel, cell)} s.`);
   }
 
   /** Why the kernel's first waiting cell waits, as text for the user. */
@@ -267,7 +274,7 @@ export class WaitNotices {
 
   #headOf(kernel: LiveKernel): string {
     const { lead, why, hint } = this.#waitOf(kernel);
-    return `NotebookOS: ${lead}${why}${hint ? ` ${hint}` : ''}`;
+    return `${lead}${why}${hint ? ` ${hint}` : ''}`;
   }
 
   #waitOf(kernel: LiveKernel): Wait {

@@ -75,22 +75,3 @@ const NAMES: Partial<Record<AbortEntry['reason'], string>> = {
   rejected: 'CellRejected',
   drained: 'CellRejected',
 };
-
-/** A display message that later ones with the same id update in place. */
-export function notice(
-  session: string,
-  parent: Uint8Array,
-  id: string,
-  text: string,
-  isUpdate: boolean,
-): JupyterMessage {
-  return messageOf({
-    header: newHeader(isUpdate ? 'update_display_data' : 'display_data', session),
-    parent,
-    content: {
-      data: { 'text/plain': text },
-      metadata: {},
-      transient: { display_id: id },
-    },
-  });
-}

@@ -2,7 +2,7 @@ import type { Logger } from 'pino';
 import type { NbosError } from '../../../core/errors.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { lossNote } from '../../jupyter/notes.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import type { KernelReport } from '../../wire/messages.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -436,8 +436,8 @@ export class Delivery {
   }
 
   #sayLost(kernel: LiveKernel, cell: Cell, count: number): void {
-    const text = `NotebookOS: ${count} messages of output were lost here.\n`;
-    this.broadcast(kernel, lossNote(text, headerOf(cell), kernel.id), cell.cell);
+    const text = `${count} messages of output were lost here.`;
+    this.broadcast(kernel, streamNote('output-lost', text, headerOf(cell), kernel.id), cell.cell);
   }
 
   /** Schedules a batched acknowledgement to the agent that clients have this replica's outputs. */

@@ -1,5 +1,5 @@
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { lossNote } from '../../jupyter/notes.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { ReplayEntry } from '../kernels/replay-buffer.ts';
 import type { KernelClient } from '../kernels/service.ts';
@@ -34,7 +34,7 @@ export function droppedNote(kernel: LiveKernel, session: string): JupyterMessage
   if (cut === undefined || cut.entry.cell === -1) return undefined;
   if (position === -1 && cut.entry.cell !== running?.cell) return undefined;
   const text =
-    `NotebookOS: ${cut.dropped} messages before this one came while you were away and are not` +
-    ' kept for you; nbos logs shows the latest.\n';
-  return lossNote(text, cut.entry.message.parent, kernel.id);
+    `${cut.dropped} messages before this one came while you were away and are not` +
+    ' kept for you; nbos logs shows the latest.';
+  return streamNote('output-lost', text, cut.entry.message.parent, kernel.id);
 }

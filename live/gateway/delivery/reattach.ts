@@ -1,6 +1,7 @@
 import { shellWord } from '../../../core/config/shell-word.ts';
 import type { CellOutputs, RecentCell } from '../../api/notebook-status.ts';
 import { plainPath } from '../../api/session-path.ts';
+import { signed } from '../../jupyter/notes.ts';
 import { isFailure } from '../../log/queue-stop.ts';
 import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import { cellTitle } from '../kernels/detached.ts';
@@ -45,8 +46,8 @@ export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | un
   const messages = kernel.audience.replay.outputsOf(cell.cell).messages();
   const loss = cell.attempt > 0 && cell.decision?.type === 'abort' ? cell.decision : undefined;
   if (loss !== undefined && messages.at(-1)?.type !== 'error') {
-    const text = `\nNotebookOS: this cell was lost, because ${loss.entry.message}.\n`;
-    messages.push({ type: 'stream', content: { name: 'stderr', text } });
+    const text = `\n${signed(`this cell was lost, because ${loss.entry.message}.`)}\n`;
+    messages.push({ type: 'stream', content: { name: 'stderr', text }, note: 'kernel' });
   }
   const count = cell.attempt > 0 ? cell.count : null;
   const isOver = cell.state === 'answered';

@@ -1,14 +1,10 @@
 import { parseObject } from '../../jupyter/fields.ts';
 import type { NotebookOutput } from '../../jupyter/folded-outputs.ts';
-import { messageOf, newHeader, streamNote } from '../../jupyter/headers.ts';
+import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
-
-/** Outputs of a cell so far, as a notebook shows them. */
-export function outputsOfCell(kernel: LiveKernel, { cell }: Cell): readonly NotebookOutput[] {
-  return kernel.audience.replay.outputsOf(cell).outputs();
-}
 
 /** For each cell, the number of the latest cell that redisplayed it with `nbos.output()`. */
 const shownUnder = new WeakMap<Cell, number>();
@@ -21,15 +17,16 @@ export function shownAgain(
 ): JupyterMessage[] {
   const count = parseObject(asked.content)?.['count'];
   const cell = [...kernel.line.known.values()].find((each) => each.count === count);
-  const note = (text: string): JupyterMessage => streamNote(text, asked.parent, kernel.id);
-  if (cell === undefined) return [note(`NotebookOS: the output of cell ${count} is not kept.\n`)];
+  const note = (text: string): JupyterMessage =>
+    streamNote('output', text, asked.parent, kernel.id);
+  if (cell === undefined) return [note(`the output of cell ${count} is not kept.`)];
   // Redisplay a cell's outputs only once per calling cell. They can be megabytes in size, and the
   // caller may use `nbos.output()` in a loop.
   if (by <= (shownUnder.get(cell) ?? -1))
-    return [note(`NotebookOS: the output of cell ${count} is shown above.\n`)];
+    return [note(`the output of cell ${count} is shown above.`)];
   shownUnder.set(cell, by);
-  const outputs = outputsOfCell(kernel, cell);
-  if (outputs.length === 0) return [note(`NotebookOS: cell ${count} had no output.\n`)];
+  const outputs = kernel.audience.replay.outputsOf(cell.cell).outputs();
+  if (outputs.length === 0) return [note(`cell ${count} had no output.`)];
   return outputs.map((output) => messageFor(kernel, output, asked.parent));
 }
 

@@ -62,12 +62,12 @@ export class SecretNames {
    * The note for a kernel's next cell about secrets that have gone since the kernel was created,
    * or ''. A kernel is told once, and again after its next sleep, when it surely lacks them.
    */
-  noteFor(kernel: SecretsKernel): string {
+  notesFor(kernel: SecretsKernel): string[] {
     const { userId, createdAt } = kernel.meta;
     const gone = this.#names.filter(
       ({ user, goneAt = 0 }) => goneAt > createdAt && user === userId,
     );
-    if (gone.length === 0) return '';
+    if (gone.length === 0) return [];
     const { hasSlept } = kernel.notices;
     const told = this.#told.get(kernel) ?? new Set<string>();
     this.#told.set(kernel, told);
@@ -78,11 +78,10 @@ export class SecretNames {
       return !isTold;
     });
     const lacks = hasSlept ? 'lacks it now' : 'lacks it after any move, sleep or restart';
-    const notes = untold.map(
+    return untold.map(
       ({ name }) =>
-        `NotebookOS: the secret ${name} was removed, or lost in a restore. This kernel ${lacks}. ` +
-        `To set it again: nbos secret set ${name}\n`,
+        `the secret ${name} was removed, or lost in a restore. This kernel ${lacks}. ` +
+        `To set it again: nbos secret set ${name}`,
     );
-    return notes.join('');
   }
 }

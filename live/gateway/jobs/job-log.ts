@@ -12,6 +12,7 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { JobLogPage, JobOutput } from '../../api/job-types.ts';
 import { refuseNewer } from '../../files/format-version.ts';
+import { noteContent } from '../../jupyter/notes.ts';
 
 const FORMAT = 1;
 /**
@@ -150,7 +151,7 @@ export class JobLog {
       try {
         lines.push(JSON.parse(text) as Line);
       } catch {
-        const data = btoa('NotebookOS: a part of the log cannot be read here.\n');
+        const data = btoa(noteContent('a part of the log cannot be read here.').text);
         lines.push({ attempt: 0, outputs: 0, ...lines.at(-1), stream: 'note', data });
       }
       refuseNewer(this.#folder, lines.at(-1), FORMAT);

@@ -8,7 +8,7 @@ import { isLoopbackProxy } from '../../grants/shell-variables.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import { messageOf, newHeader } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { isLossNote } from '../../jupyter/notes.ts';
+import { displayedNote, noteContent, noteKindOf } from '../../jupyter/notes.ts';
 import { isSuspended } from '../cells/core-terms.ts';
 import type { ControlPlane } from '../control-plane.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -520,10 +520,11 @@ export class Job {
       this.#reply ??= EXITED.safeParse(content).success ? content : (this.#earlyReply ?? content);
       this.#parts.changed();
     } else if (type?.endsWith('display_data'))
-      this.#setNotice(asLine(String(Object(content['data'])['text/plain'] ?? '')));
+      this.#setNotice(asLine(displayedNote(message)?.text ?? ''));
   }
 
-  #stream({ metadata, buffers }: JupyterMessage, { name, text }: Record<string, unknown>): void {
+  #stream(message: JupyterMessage, { name, text }: Record<string, unknown>): void {
+    const { metadata, buffers } = message;
     const {
       nbos_job: number,
       nbos_job_ready: isReady,
@@ -540,7 +541,11 @@ export class Job {
     }
     if (typeof number !== 'number') {
       // The log may already have the lost messages: a job finds gaps by its own output numbers.
-      if (!isLossNote(metadata, String(text))) this.note(asLine(String(text)));
+      const kind = noteKindOf(message);
+      const line = asLine(String(text));
+      if (kind === undefined) this.note(line);
+      else if (kind !== 'output-lost')
+        this.#append('note', Buffer.from(`${line}\n`), this.#outputs);
       return;
     }
     this.#takeActivity(activity);
@@ -556,7 +561,7 @@ export class Job {
   }
 
   note(text: string, outputs = this.#outputs): boolean {
-    return this.#append('note', Buffer.from(`NotebookOS: ${text}\n`), outputs);
+    return this.#append('note', Buffer.from(noteContent(text).text), outputs);
   }
 
   #append(stream: JobOutput['stream'], bytes: Uint8Array, outputs: number): boolean {

@@ -1,5 +1,4 @@
 import type { ClosedFor, WaitCause } from '../../api/job-types.ts';
-import { withoutSender } from '../../jupyter/notes.ts';
 import type { Wait } from './state.ts';
 
 const WAITS: Record<WaitCause, (detail: string) => string> = {
@@ -39,5 +38,5 @@ export function errorText(error: unknown): string {
 
 /** Makes one line for a job's log of a notice for the job's cell. */
 export function asLine(notice: string): string {
-  return withoutSender(notice).trim().replaceAll(/\s*\n/g, ' ');
+  return notice.trim().replaceAll(/\s*\n/g, ' ');
 }

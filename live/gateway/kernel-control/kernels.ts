@@ -11,7 +11,6 @@ import type { Allowance } from '../cells/allowance.ts';
 import type { Cells } from '../cells/cells.ts';
 import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
-import { outputsOfCell } from '../delivery/shown-again.ts';
 import { specForImage, withOwnSpecs } from '../grants/environments.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { Provisioning } from '../hosts/provisioning.ts';
@@ -668,11 +667,12 @@ export class Kernels implements KernelService {
     };
   }
 
-  outputsOf(id: string, msgId: string): readonly unknown[] | undefined {
+  outputsOf(id: string, msgId: string, { forFile = false } = {}): readonly unknown[] | undefined {
     const kernel = this.#known(id);
     const cell = [...kernel.line.known.values()].find(({ submit }) => submit.msgId === msgId);
     if (cell === undefined) return undefined;
-    return outputsOfCell(kernel, cell);
+    const folded = kernel.audience.replay.outputsOf(cell.cell);
+    return forFile ? folded.outputsForFile() : folded.outputs();
   }
 }
 

@@ -11,7 +11,6 @@ import {
 import { inBackground } from '../../async/background.ts';
 import { parseObject, readField } from '../../jupyter/fields.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
-import { withoutSender } from '../../jupyter/notes.ts';
 import { shutdownStateName, usualNeed } from '../../log/entries.ts';
 import { caveatsOf, lagOf, withoutCaveats } from '../../log/pins.ts';
 import { framesOf } from '../../wire/codec.ts';
@@ -189,7 +188,7 @@ export class NotebookRequests {
     const shutdownState = shutdownStateOf(kernel);
     return {
       state,
-      reason: withoutSender(reason),
+      reason,
       ...(state === 'hibernated' && kernel.life.slept && { slept: kernel.life.slept }),
       ...(kernel.life.awaited !== undefined && { waitsForHost: true }),
       ...(suspensionNotices.waitsForMemory(kernel.running) && { waitsForMemory: true }),

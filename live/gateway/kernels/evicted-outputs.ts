@@ -1,5 +1,6 @@
 import { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
 import { type JupyterMessage, sizeOf } from '../../jupyter/message.ts';
+import { noteContent } from '../../jupyter/notes.ts';
 
 interface OfCell {
   readonly folded: FoldedOutputs;
@@ -43,9 +44,8 @@ export class EvictedOutputs {
   of(cell: number): FoldedOutputs {
     const known = this.#cells.get(cell);
     const copy = known?.folded.copy() ?? new FoldedOutputs();
-    const text =
-      'NotebookOS: some output was too large or too old to be kept, and is missing here.\n';
-    if (known?.hasGap) copy.addOutput('stream', { name: 'stderr', text });
+    const text = 'some output was too large or too old to be kept, and is missing here.';
+    if (known?.hasGap) copy.addOutput('stream', noteContent(text), 'output-lost');
     return copy;
   }
 

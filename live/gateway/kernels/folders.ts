@@ -59,14 +59,14 @@ export async function kernelFolder(
     cwd: home,
     ...given,
     notice:
-      `NotebookOS: the notebook's folder ${folder} is not on the kernels' machine, or not yours. ` +
+      `the notebook's folder ${folder} is not on the kernels' machine, or not yours. ` +
       `This kernel works in ${home}: files beside the notebook are not found by their ` +
-      `names alone. ${advice}\n`,
+      `names alone. ${advice}`,
   };
 }
 
 export function guessText(used: string, wished: string): string {
-  return `NotebookOS: this kernel works in the server's ${used}. ${copyAdvice(wished)}\n`;
+  return `this kernel works in the server's ${used}. ${copyAdvice(wished)}`;
 }
 
 export function copyAdvice(original: string): string {

@@ -20,17 +20,16 @@ export async function folderByName(
 ): Promise<KernelFolder> {
   const found = await foldersWith(name, home.cwd, settings);
   if (found[0] === home.cwd && found.length === 1) return home;
-  const start =
-    "NotebookOS: VS Code does not tell a server the notebook's folder.\nThis kernel works in";
+  const start = "VS Code does not tell a server the notebook's folder.\nThis kernel works in";
   if (found.length === 1) {
-    const guess = `${start} ${found[0]}, which has a ${name}. ${copyAdvice('your folder')}\n`;
+    const guess = `${start} ${found[0]}, which has a ${name}. ${copyAdvice('your folder')}`;
     return { ...home, cwd: found[0]!, guess };
   }
   const why =
     found.length === 0
       ? `no ${name} was found below it`
       : `several folders have a ${name}, such as ${found.slice(0, FOLDERS_NAMED).join(' and ')}`;
-  return { ...home, guess: `${start} ${home.cwd}, because ${why}. %cd FOLDER changes that.\n` };
+  return { ...home, guess: `${start} ${home.cwd}, because ${why}. %cd FOLDER changes that.` };
 }
 
 /** Searches breadth first. It follows no link, which could lead into another user's directory. */

@@ -1,4 +1,5 @@
 import { LAST_WORDS } from '../../exit-diagnosis.ts';
+import type { Note, NoteKind } from '../../jupyter/notes.ts';
 import {
   dayOf,
   type ShutdownState,
@@ -212,8 +213,18 @@ export function concernsJobs({ kind }: KernelNotice): boolean {
   return kind === 'folder' || kind === 'guessed-folder' || kind === 'secrets';
 }
 
-export function noticeText(notice: KernelNotice): string {
-  return 'text' in notice ? notice.text : `NotebookOS: ${sentencesOf(notice)}\n`;
+const NOTE_KINDS: Partial<Record<KernelNotice['kind'], NoteKind>> = {
+  folder: 'kernel',
+  'guessed-folder': 'kernel',
+  secrets: 'kernel',
+  moved: 'kernel',
+  memory: 'memory',
+};
+
+/** The note that shows a notice. Most notices are about the kernel's variables. */
+export function noteFor(notice: KernelNotice): Note {
+  const text = 'text' in notice ? notice.text : sentencesOf(notice);
+  return { kind: NOTE_KINDS[notice.kind] ?? 'variables', text };
 }
 
 function sentencesOf(notice: Exclude<KernelNotice, { text: string }>): string {

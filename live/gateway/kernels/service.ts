@@ -44,7 +44,11 @@ export interface KernelService {
   /**
    * Outputs of a cell so far in nbformat, with clears and updates folded; undefined when unknown.
    */
-  outputsOf(kernel: string, msgId: string): readonly unknown[] | undefined;
+  outputsOf(
+    kernel: string,
+    msgId: string,
+    wanted?: { forFile: boolean },
+  ): readonly unknown[] | undefined;
 }
 
 /**

@@ -1,6 +1,7 @@
 import type { WebSocket } from 'ws';
 import { z } from 'zod';
 import { INPUT_BYTES, type TerminalSize } from '../../api/job-types.ts';
+import { signed } from '../../jupyter/notes.ts';
 import type { Job } from '../jobs/job.ts';
 import { SIZE } from '../jobs/record.ts';
 
@@ -61,7 +62,7 @@ export class TerminalRelay {
   }
 
   #note(text: string): Promise<unknown> {
-    return this.#send('stdout', `\r\nNotebookOS: ${text}\r\n`);
+    return this.#send('stdout', `\r\n${signed(text)}\r\n`);
   }
 
   async #showOutput(): Promise<void> {

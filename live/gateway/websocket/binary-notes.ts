@@ -5,9 +5,9 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 const MAX_KEPT = 10_000;
 
 export const BINARY_LEFT_OUT =
-  'NotebookOS: binary data of a widget or figure was left out, so that it stays blank or fails: ' +
+  'binary data of a widget or figure was left out, so that it stays blank or fails: ' +
   "Jupyter's server cannot take such data from a gateway (--gateway-url). All of it works in a " +
-  'plain "jupyter lab" with the kernel "NotebookOS", which "npx nbos kernelspec install" adds.\n';
+  'plain "jupyter lab" with the kernel "NotebookOS", which "npx nbos kernelspec install" adds.';
 
 /**
  * Chooses the cell under which to say that binary data was dropped. Most such data replies to

@@ -1,5 +1,5 @@
-import { randomUUID } from 'node:crypto';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
+import { streamNote } from '../../jupyter/notes.ts';
 import {
   decodeLegacy,
   encodeLegacy,
@@ -95,7 +95,7 @@ function tooLarge(
   if (channel === 'iopub')
     return note(
       message,
-      `NotebookOS: ${why} "nbos output KERNEL --into FILE.ipynb" writes it into a notebook.\n`,
+      `${why} "nbos output KERNEL --into FILE.ipynb" writes it into a notebook.`,
     );
   const content = { status: 'error', ename: 'MessageTooLarge', evalue: why, traceback: [why] };
   return { ...message, content: Buffer.from(JSON.stringify(content)), buffers: [] };
@@ -103,20 +103,5 @@ function tooLarge(
 
 /** A line on stderr, under the same request as `message`. */
 function note(message: JupyterMessage, text: string): JupyterMessage {
-  const { session, username } = headerOf(message);
-  const header = {
-    msg_id: randomUUID(),
-    msg_type: 'stream',
-    session,
-    username,
-    date: new Date().toISOString(),
-    version: '5.3',
-  };
-  return {
-    header: Buffer.from(JSON.stringify(header)),
-    parent: message.parent,
-    metadata: Buffer.from('{}'),
-    content: Buffer.from(JSON.stringify({ name: 'stderr', text })),
-    buffers: [],
-  };
+  return streamNote('output-lost', text, message.parent, headerOf(message).session);
 }

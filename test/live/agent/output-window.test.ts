@@ -10,10 +10,11 @@ import { LinkFaults } from '../../../live/agent/links/faults.ts';
 import { GatewayLink } from '../../../live/agent/links/gateway-link.ts';
 import { OutputWindow } from '../../../live/agent/links/output-window.ts';
 import { OutputGate } from '../../../live/agent/replica/output-gate.ts';
-import { bytesOf, streamNote, textOf } from '../../../live/jupyter/headers.ts';
+import { bytesOf, textOf } from '../../../live/jupyter/headers.ts';
 import { newKeyPair } from '../../../live/keys/keys.ts';
 import { AgentLinks } from '../../../live/wire/agent-links.ts';
 import { jupyterOf } from '../../../live/wire/codec.ts';
+import { streamOutput } from '../../support/stream-output.ts';
 import { eventually } from '../wire/eventually.ts';
 
 const log = pino({ level: 'silent' });
@@ -77,7 +78,8 @@ function withHost(name: string, limits: Partial<OutputLimits>, body: (host: Host
         room: () => link.window.room(),
         notify: (notice, frames) => link.notify(notice, frames),
       });
-      for (let line = 0; line < lines; line++) gate.add(streamNote(LINE, bytesOf(PARENT), kernel));
+      for (let line = 0; line < lines; line++)
+        gate.add(streamOutput(LINE, bytesOf(PARENT), kernel));
       return { gate, outputs };
     };
     try {

@@ -200,7 +200,7 @@ test('a restore names its users and their missing secrets, and so do their kerne
     meta: { userId, createdAt },
     notices: { hasSlept: false },
   });
-  const noteFor = (kernel: object): string => restored.names.noteFor(kernel as never);
+  const noteFor = (kernel: object): string => restored.names.notesFor(kernel as never).join('');
   const kernel = kernelOf('ann');
   assert.match(noteFor(kernel), /secret HF_TOKEN was removed, or lost in a restore/);
   assert.is(noteFor(kernel), '');

@@ -7,7 +7,8 @@ import {
 } from '../../../live/api/notebook-status.ts';
 import { statusMessage } from '../../../live/gateway/delivery/answers.ts';
 import type { GatewayLimits } from '../../../live/gateway/limits.ts';
-import { bytesOf, messageOf, newHeader, streamNote } from '../../../live/jupyter/headers.ts';
+import { bytesOf, messageOf, newHeader } from '../../../live/jupyter/headers.ts';
+import { streamOutput } from '../../support/stream-output.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -252,7 +253,7 @@ for (const endsMeanwhile of [false, true])
     const { id, kernel, cell } = await training();
     const { start } = kit.agents.groups.get(id)!.run!;
     const parent = bytesOf(kernel.running!.submit.header);
-    const print = (text: string) => kit.agents.output(id, start, streamNote(text, parent, id));
+    const print = (text: string) => kit.agents.output(id, start, streamOutput(text, parent, id));
     const pages = ['second', 'third'].map((each) => new Client(each).attach(kit.controlPlane, id));
     for (const page of pages) await ask(page, { cells: true });
     print('before ');

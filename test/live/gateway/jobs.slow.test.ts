@@ -18,9 +18,9 @@ import { expired } from '../../../live/gateway/jobs/retention.ts';
 import { jobRoutes } from '../../../live/gateway/jobs/routes.ts';
 import { headerOf } from '../../../live/gateway/kernels/cell.ts';
 import { TerminalRelay } from '../../../live/gateway/lab/terminal-relay.ts';
-import { streamNote } from '../../../live/jupyter/headers.ts';
-import { lossNote } from '../../../live/jupyter/notes.ts';
+import { streamNote } from '../../../live/jupyter/notes.ts';
 import { jobsForRestore } from '../../../live/maintenance/backup.ts';
+import { streamOutput } from '../../support/stream-output.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import {
   Client,
@@ -124,9 +124,8 @@ test("a job's log skips notes on lost outputs by their kind, and those of old ag
   const noted: string[] = [];
   job.note = (text) => noted.push(text) > 0;
   for (const message of [
-    lossNote('in other words', parent, ''),
-    streamNote('[nbos] 2 output messages were lost here.', parent, 'nbos'),
-    streamNote('nothing is lost here', parent, ''),
+    streamNote('output-lost', 'in other words', parent, ''),
+    streamOutput('nothing is lost here', parent, ''),
   ])
     kit.controlPlane.delivery.broadcast(kernel, message);
   assert.equal(noted, ['nothing is lost here']);
@@ -549,7 +548,7 @@ test('a job gets no advice for notebooks, and loses no sentence because of its w
   const noted: string[] = [];
   job.note = (text) => noted.push(text) > 0;
   const text = 'A secret is missing. Check your environment variables.';
-  kit.controlPlane.delivery.broadcast(kernel, streamNote(text, headerOf(kernel.running!), ''));
+  kit.controlPlane.delivery.broadcast(kernel, streamOutput(text, headerOf(kernel.running!), ''));
   assert.equal(noted, [text]);
 });
 
@@ -559,7 +558,7 @@ test("a job's notes speak of the job, and keep the user's own words", async () =
   const noted: string[] = [];
   job.note = (text) => noted.push(text) > 0;
   const kernel = kernelOf(job)!;
-  const note = streamNote('NotebookOS: no /data/the cell.  2\n', headerOf(kernel.running!), '');
+  const note = streamNote('kernel', 'no /data/the cell.  2', headerOf(kernel.running!), '');
   kit.controlPlane.delivery.broadcast(kernel, note);
   await ended(job);
   assert.is(noted[0], 'no /data/the cell.  2');

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert';
-import { streamNote } from '../../../live/jupyter/headers.ts';
+import { streamOutput } from '../../support/stream-output.ts';
 import { virtualSuite } from '../../virtual-time.ts';
 import { Client, create, type Kit, pause, startKit, stopKit, until } from './control-plane-kit.ts';
 
@@ -20,7 +20,7 @@ async function longCell(client: Client, kernel: string): Promise<string> {
   const live = kit.controlPlane.table.get(kernel)!;
   const { cell, submit } = live.running!;
   for (let line = 0; line < MANY; line++) {
-    const message = streamNote(`${line}\n`, Buffer.from(submit.header), kernel, 'stdout');
+    const message = streamOutput(`${line}\n`, Buffer.from(submit.header), kernel, 'stdout');
     kit.controlPlane.delivery.broadcast(live, message, cell);
   }
   return id;

@@ -1,13 +1,16 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
-import { noticeText, PendingNotices } from '../../../live/gateway/kernels/pending-notices.ts';
+import { noteFor, PendingNotices } from '../../../live/gateway/kernels/pending-notices.ts';
+import { noteContent } from '../../../live/jupyter/notes.ts';
 
 function noticesOnReopening(unsaved: string): string {
   const notices = new PendingNotices();
   notices.heldBy({ member: 1 }, unsaved);
   notices.add({ kind: 'reopened', isByName: false });
   notices.cellStarts({ member: 2 }, false);
-  return [...notices.take(), ...notices.takeLosses()].map(noticeText).join('');
+  return [...notices.take(), ...notices.takeLosses()]
+    .map((each) => noteContent(noteFor(each).text).text)
+    .join('');
 }
 
 test('a reopened notebook is promised all its variables only if all were saved', () => {

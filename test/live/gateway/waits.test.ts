@@ -1,7 +1,6 @@
 import * as assert from 'uvu/assert';
 import { fair } from '../../../core/policies/fair.ts';
 import { notebookos } from '../../../core/policies/notebookos.ts';
-import { outputsOfCell } from '../../../live/gateway/delivery/shown-again.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { framesOf } from '../../../live/wire/codec.ts';
 import { virtualSuite } from '../../virtual-time.ts';
@@ -55,7 +54,9 @@ async function training(user: string, hint = '') {
     },
     /** The texts under the cell, as a notebook shows them. */
     shown: (): string[] =>
-      outputsOfCell(kernel, cell!)
+      kernel.audience.replay
+        .outputsOf(cell!.cell)
+        .outputs()
         .map((each) =>
           String('data' in each ? each.data['text/plain'] : 'text' in each && each.text),
         )

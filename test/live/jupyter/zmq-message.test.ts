@@ -1,8 +1,9 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { parseHeader, parseObject, readField } from '../../../live/jupyter/fields.ts';
-import { bytesOf, messageOf, newHeader, streamNote } from '../../../live/jupyter/headers.ts';
+import { bytesOf, messageOf, newHeader } from '../../../live/jupyter/headers.ts';
 import { parseZmqFrames, signatureOf, zmqFrames } from '../../../live/jupyter/zmq-message.ts';
+import { streamOutput } from '../../support/stream-output.ts';
 import { randomBytesOf, seeded } from './seeded.ts';
 
 const message = messageOf({
@@ -92,7 +93,7 @@ test('what is no object has no fields', () => {
 });
 
 test('a note answers the request it is given', () => {
-  const note = streamNote('text\n', message.header, 'nbos');
+  const note = streamOutput('text\n', message.header, 'nbos');
   assert.equal(parseObject(note.parent), parseObject(message.header));
   assert.equal(parseObject(note.content), { name: 'stderr', text: 'text\n' });
 });

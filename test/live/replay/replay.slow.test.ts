@@ -15,10 +15,9 @@ import {
   type PlayedSession,
   playSession,
 } from '../../../live/client/replay/session-player.ts';
-import { notice } from '../../../live/gateway/delivery/answers.ts';
 import { parseHeader, parseObject } from '../../../live/jupyter/fields.ts';
 import { messageOf, newHeader } from '../../../live/jupyter/headers.ts';
-import { withKind } from '../../../live/jupyter/notes.ts';
+import { displayNote } from '../../../live/jupyter/notes.ts';
 import { configFor } from '../../../sim/policy-file.ts';
 import { TraceBuilder } from '../../../traces/native/build.ts';
 import { inFolder, TIRESIAS } from '../../cli/nbos.ts';
@@ -170,10 +169,13 @@ test('errors, answers of others and missing replies are told apart', async () =>
 });
 
 test('a cell waits only under a notice of that kind, whatever its text', async () => {
-  const texts = { waiting: 'NotebookOS: retrying after 5 s.\nAdvice.', over: 'NotebookOS: woke.' };
+  const texts = { waiting: 'retrying after 5 s.\nAdvice.', over: 'woke.' };
   const seen = await played({ ...SESSION, cells: SESSION.cells.slice(0, 1) }, (kernel, parent) => {
     for (const kind of ['waiting', 'over'] as const) {
-      const message = withKind(notice('k', parent, 'nbos-wait-1', texts[kind], false), kind);
+      const message = displayNote(
+        { kind, text: texts[kind] },
+        { parent, session: 'k', id: 'nbos-wait-1', isUpdate: false },
+      );
       kernel.onMessage('iopub', message, parseHeader(message.header)!);
     }
     reply(kernel, parent, 'ok');

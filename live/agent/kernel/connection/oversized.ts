@@ -1,6 +1,7 @@
 import { readField } from '../../../jupyter/fields.ts';
-import { bytesOf, streamNote } from '../../../jupyter/headers.ts';
+import { bytesOf } from '../../../jupyter/headers.ts';
 import { type Channel, type JupyterMessage, sizeOf } from '../../../jupyter/message.ts';
+import { signed, streamNote } from '../../../jupyter/notes.ts';
 import type { KernelLimits } from '../limits.ts';
 
 /** Headers are scanned on the agent's event loop, so they must be small. */
@@ -25,7 +26,7 @@ export function withinLimits(
   if (!isLong && !hasMany) return message;
   const size = hasMany ? `${buffers.length} buffers` : `${(bytes / 1e6).toFixed(1)} MB`;
   const why = `of ${size} was left out: it is too large to be sent.`;
-  if (channel === 'iopub') return streamNote(`NotebookOS: an output ${why}\n`, parent, 'nbos');
+  if (channel === 'iopub') return streamNote('output-lost', `an output ${why}`, parent, 'nbos');
   // Truncate an execute_reply instead of replacing it, because it tells how the cell ended. The
   // replica shortens it further for the Raft log.
   if (channel === 'shell' && readField(header, 'msg_type') === 'execute_reply') {
@@ -35,7 +36,7 @@ export function withinLimits(
   // The replacement for an input prompt hides the typing, as the original may ask for a password.
   const said =
     channel === 'stdin'
-      ? { prompt: `NotebookOS: a prompt ${why} `, password: true }
+      ? { prompt: signed(`a prompt ${why} `), password: true }
       : { status: 'error', ename: 'ReplyTooLarge', evalue: `A reply ${why}`, traceback: [] };
   const content = bytesOf(JSON.stringify(said));
   return { header, parent, metadata: bytesOf('{}'), content, buffers: [] };

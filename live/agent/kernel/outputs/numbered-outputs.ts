@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import pLimit from 'p-limit';
 import { bytesOf } from '../../../jupyter/headers.ts';
 import { type JupyterMessage, sizeOf } from '../../../jupyter/message.ts';
-import { lossNote } from '../../../jupyter/notes.ts';
+import { streamNote } from '../../../jupyter/notes.ts';
 import { OUTPUT_LIMITS, type OutputLimits } from '../limits.ts';
 import { decodeOutputs, encodeOutputs, type NumberedOutput } from './output-file.ts';
 
@@ -162,8 +162,8 @@ export class KernelOutputs {
 
   #gapBefore(from: number): NumberedOutput {
     const count = this.#lastLost - from + 1;
-    const text = `NotebookOS: ${count} output message${count === 1 ? ' was' : 's were'} lost here.\n`;
-    const message = lossNote(text, this.#lostParent, 'nbos');
+    const text = `${count} output message${count === 1 ? ' was' : 's were'} lost here.`;
+    const message = streamNote('output-lost', text, this.#lostParent, 'nbos');
     return { seq: this.#lastLost, cell: this.#decided + 1, attempt: 0, message };
   }
 

@@ -14,7 +14,7 @@ export class UnsavedNotes {
     }
     if (error === this.#toldError) return '';
     this.#toldError = error;
-    return `NotebookOS: the variables of this kernel are not being saved (${error}). They exist in this process only. Write your results to files, and ask the administrator to run \`nbos doctor\`.\n`;
+    return `the variables of this kernel are not being saved (${error}). They exist in this process only. Write your results to files, and ask the administrator to run \`nbos doctor\`.`;
   }
 
   #aboutShortage(delta: Delta): string {
@@ -22,6 +22,6 @@ export class UnsavedNotes {
     const isNews = variables.some((name) => !this.#toldVariables.has(name));
     this.#toldVariables = new Set(variables);
     if (!isNews) return '';
-    return `NotebookOS: ${shortageOf(delta)}. Your cells go on, but a crash or a shutdown can lose what is not saved. Saving resumes when there is room.\n`;
+    return `${shortageOf(delta)}. Your cells go on, but a crash or a shutdown can lose what is not saved. Saving resumes when there is room.`;
   }
 }

@@ -116,9 +116,9 @@ class Cards:
             return None
         return sum(map(cuda.memory_reserved, range(len(cuda.default_generators)))) if cuda else 0
 
-    def take_notes(self) -> str:
+    def take_notes(self) -> list[str]:
         notes, self.notes = dict.fromkeys(self.notes), []
-        return ''.join(f'NotebookOS: {note}\n' for note in notes)
+        return list(notes)
 
     def state(self) -> str:
         """See `CudaFacts` in live/agent/kernel/cuda.ts."""

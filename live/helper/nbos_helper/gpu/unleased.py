@@ -5,14 +5,14 @@ They would find none, and compute on the CPU in silence.
 
 from __future__ import annotations
 
-import sys
 import threading
 
 from ..kernel import on_main_thread
+from ..notes import say
 from .guard import GpuNeeded
 
 IN_CALLBACK = 'this callback had no GPU. Use the widget again, and it gets one.'
-IN_THREAD = ('NotebookOS: a thread has looked for a GPU between cells, and finds none. Put a '
+IN_THREAD = ('a thread has looked for a GPU between cells, and finds none. Put a '
              'tensor on the GPU in a cell first; threads can then use it.')
 
 
@@ -34,4 +34,4 @@ class Unleased:
             raise GpuNeeded(IN_CALLBACK)
         if not on_main_thread() and not Unleased.has_warned:
             Unleased.has_warned = True
-            print(IN_THREAD, file=sys.stderr, flush=True)
+            say('gpu', IN_THREAD)

@@ -11,10 +11,10 @@ from ..cell_names import READ_CHARACTERS, no_syntax_warnings
 from ..process.ambient import AMBIENT, Imports, ambient_unit
 from ..kernel import HELPER, RECORD_FORMAT
 from ..naming import loaded, module_names
+from ..notes import tell_agent
 from ..packages import PACKAGE_FOLDERS
 from .backlog import BACKLOG
 from .records import pin_fields, put_record
-from .user_module import tell_agent
 
 # Fewer modules than this load in a moment.
 WORTH_MODULES = 20

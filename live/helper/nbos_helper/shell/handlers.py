@@ -33,6 +33,7 @@ from ..gpu.children import add_startup_folder
 from ..gpu.parking import identity
 from ..gpu.room import offer_room
 from ..gpu.second_gpu import SecondGpu
+from ..notes import say, tell_agent
 from .container_limits import ContainerLimits
 from .guest_exit import end_only_cell_at_exit, without_exit_error
 from .interrupts import defer_interrupts, run_interruptibly
@@ -56,8 +57,8 @@ from .stop import ERROR_NAME, is_users_cell, stopping_error
 from .lease import (
     add_gpu_requests, begin_on_cards, end_lease, end_on_cards, in_callback, lent_for, prepare_cards,
 )
-from .told import Told, waiting_note
-from .user_module import add_user_module, say, tell_agent
+from .told import Told
+from .user_module import add_user_module
 from .unloaded import after_update, retry_before_cell, take_unloaded_notes
 from .verification import handle_compare, handle_describe, unloadable_variables
 
@@ -342,8 +343,10 @@ def wrap_do_execute(original):
             with noting('a note could not be shown'):
                 Told.waiting += mark_told(take_unloaded_notes()) if HELPER.is_watched else []
                 if not cell.get('isUnseen'):
-                    note = waiting_note()
-                    say(CARDS.take_notes() + (note if HELPER.is_watched else ''))
+                    waiting, Told.waiting = Told.waiting, []
+                    say('gpu', *CARDS.take_notes())
+                    if HELPER.is_watched:
+                        say('variables', *waiting)
         return reply
 
     return do_execute

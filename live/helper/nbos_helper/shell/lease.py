@@ -28,13 +28,13 @@ from ..gpu.unleased import Unleased
 from ..kernel import HELPER, no_interrupts, no_output
 from ..need.check import why_gpu
 from ..need.reach import cards_needed, cards_reached, names_in
+from ..notes import say, tell_agent
 from ..process.ambient import import_waiting
 from ..process.recorded import REGISTRY
 from .activity import activity
 from .backlog import BACKLOG
 from .magics import code_without_hints
 from .records import copy_off_cards, cuda_facts, save_beside_cell
-from .user_module import say, tell_agent
 
 BROKEN = (
     'a CUDA error (%s) has made this process unusable. The next cell runs in a new process, with '
@@ -81,7 +81,7 @@ def in_callback(message: dict) -> Iterator[None]:
             yield
     except GpuNeeded as error:
         tell_agent('nbos_gpu', cuda_facts())
-        say(f'NotebookOS: {error}\n')
+        say('gpu', str(error))
     finally:
         Unleased.callbacks.remove(threading.current_thread())
 
@@ -114,7 +114,7 @@ def begin_on_cards(code: str) -> None:
     if LAST_TRACEBACK.cell_begins(code):
         empty_caches('a later cell')
     elif LAST_TRACEBACK.is_in_use and LAST_TRACEBACK.loss and 'debug' in code:
-        say(f'NotebookOS: {LAST_TRACEBACK.loss}\n')
+        say('gpu', LAST_TRACEBACK.loss)
     if HELPER.cell.get('onDemand'):
         GUARD.begin(code, CARDS.has_started)
         if 'nvidia-smi' in code and HELPER.kernel.nbos_limits is not None:

@@ -11,7 +11,8 @@ import re
 from IPython.core.error import UsageError
 
 from ..kernel import HELPER
-from .user_module import ask_gateway, current_request
+from ..notes import current_request
+from .user_module import ask_gateway
 
 CELL_HINT = re.compile(r'\s*(#\s*nbos:|%%gpus(\s|$))')
 IN_HEAD = re.compile(r'\s*(#|%%|%gpus(\s|$)|$)')

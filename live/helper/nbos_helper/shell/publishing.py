@@ -5,6 +5,7 @@ import json
 from typing import Any
 
 from ..kernel import HELPER
+from ..notes import note_parts
 
 # Signature, header, parent, metadata, content and buffers follow this frame.
 DELIMITER = b'<IDS|MSG>'
@@ -56,8 +57,9 @@ def leave_out_huge_output(kernel):
         if not is_long and len(buffers) <= HELPER.output_buffers:
             return send(frames, *args, **kwargs)
         amount = '%.1f MB' % (size / 1e6) if is_long else '%d buffers' % len(buffers)
-        text = 'NotebookOS: an output of %s was left out: it is too large to be sent.\n' % amount
-        note = kernel.session.msg('stream', {'name': 'stderr', 'text': text}, json.loads(parent))
+        text = 'an output of %s was left out: it is too large to be sent.' % amount
+        note = kernel.session.msg(
+            'stream', parent=json.loads(parent), **note_parts('output-lost', text))
         return send(kernel.session.serialize(note))
 
     thread.send_multipart = send_multipart

@@ -32,9 +32,3 @@ def note_jobs() -> None:
             on_gpu = JOB_ON_GPU if CARDS.lease else ''
             Told.waiting.append(JOB % (command_of(pid), pid, pid) + on_gpu)
     Told.jobs = set(Jobs.found)
-
-
-def waiting_note():
-    """The lines for the cell that ends now, '' for none."""
-    notes, Told.waiting = Told.waiting, []
-    return ''.join('NotebookOS: %s\n' % note for note in notes)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import sys
 import time
 import types
 
 from ..cell_names import ALL_NAMES
 from ..kernel import HELPER, on_main_thread
+from ..notes import flush_output, say, tell_agent
 from ..process.libraries import Changes
 from ..room import Disk
 from ..support import adapter
@@ -47,7 +47,7 @@ def user_save():
     tell_agent('nbos_saved', {'record': name})
     for pin in HELPER.pins:
         if pin.kind in ('disk', 'memory') and pin not in known:
-            say(f'NotebookOS: nbos.save() has left out `{pin.name}`: {pin.reason}.\n')
+            say('variables', f'nbos.save() has left out `{pin.name}`: {pin.reason}.')
 
 
 def user_verify() -> None:
@@ -182,31 +182,6 @@ def ask_gateway() -> dict | None:
         if answer and answer['parent_header'].get('msg_id') == asked:
             return answer['content']
     return None
-
-
-def current_request() -> dict:
-    kernel = HELPER.kernel
-    return kernel.get_parent('shell') if hasattr(kernel, 'get_parent') else kernel._parent_header
-
-
-def tell_agent(kind, content):
-    """An iopub message that the agent or the gateway takes for itself."""
-    kernel = HELPER.kernel
-    return kernel.session.send(
-        kernel.iopub_socket, kind, content, current_request(), ident=kernel._topic(kind))
-
-
-def say(text):
-    """A line under the running cell, wherever the user has sys.stderr lead."""
-    if text:
-        flush_output()
-        tell_agent('stream', {'name': 'stderr', 'text': text})
-
-
-def flush_output():
-    for stream in (sys.stdout, sys.stderr):
-        with contextlib.suppress(Exception):
-            stream.flush()
 
 
 def add_user_module():

@@ -1,0 +1,12 @@
+import { messageOf, newHeader } from '../../live/jupyter/headers.ts';
+import type { JupyterMessage } from '../../live/jupyter/message.ts';
+
+/** What a kernel sends when the user's code prints, under the request with the header `parent`. */
+export function streamOutput(
+  text: string,
+  parent: Uint8Array,
+  session: string,
+  name: 'stdout' | 'stderr' = 'stderr',
+): JupyterMessage {
+  return messageOf({ header: newHeader('stream', session), parent, content: { name, text } });
+}
