@@ -22,14 +22,7 @@ try {
     viewport: { width: 1_000, height: 900 },
     deviceScaleFactor: 1.5,
   });
-  await page.goto(JSON.parse(String(printed)).url);
-  await page.getByRole('slider').evaluate(
-    (slider, value) => {
-      Object.assign(slider, { step: 'any', value });
-      slider.dispatchEvent(new Event('input'));
-    },
-    Math.round(hour * 3_600_000) - 1,
-  );
+  await page.goto(`${JSON.parse(String(printed)).url}&at=${Math.round(hour * 3_600_000) - 1}`);
   const section = page.getByRole('region', { name: 'Who is on the GPUs' });
   await section.getByText('Parked in RAM').waitFor();
   await section.screenshot({ path: join(PROJECT_ROOT, 'docs/dashboard.png') });

@@ -2,8 +2,8 @@ import { signal } from '@preact/signals';
 import { type Deed, deeds } from './actions.tsx';
 import { KINDS, type Kind, type Line, linesOf } from './happenings.ts';
 import type { Happening } from './model/view.ts';
+import { clockText } from './moments.ts';
 import { choose } from './state.tsx';
-import { clockText } from './time.tsx';
 
 const SHOWN_LINES = 100;
 const wanted = signal('');

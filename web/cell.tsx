@@ -1,4 +1,5 @@
 import { useSignal } from '@preact/signals';
+import { useEffect, useRef } from 'preact/hooks';
 import { REFUSALS } from '../core/reasons.ts';
 import type { CellRecord } from '../live/api/admin-types.ts';
 import type { CellView } from './model/view.ts';
@@ -26,19 +27,27 @@ interface CellProps {
   /** URL path of the cell's output; '' if unavailable */
   path: string;
   isFirst: boolean;
+  /** the page's address names this cell */
+  isChosen: boolean;
 }
 
 /** One cell: its steps from submission to reply, why it waited, and its output. */
-export function Cell({ cell, record, path, isFirst }: CellProps) {
+export function Cell({ cell, record, path, isFirst, isChosen }: CellProps) {
   const { status } = cell;
   const isOpen = status === 'waiting' || status === 'running';
-  const [line = ''] = (record?.code ?? '').trim().split('\n');
+  const code = (record?.code ?? '').trim();
+  const [line = ''] = code.split('\n');
   const failed = record?.state === 'error' && status === 'completed';
   // Ask the gateway for a cell's output only while its details are open.
   const isShown = useSignal(isFirst);
   const total = cell.steps.reduce((sum, { ms }) => sum + ms, 0);
+  const details = useRef<HTMLDetailsElement>(null);
+  useEffect(() => {
+    if (isChosen) details.current?.scrollIntoView({ block: 'nearest' });
+  }, [isChosen]);
   return (
     <details
+      ref={details}
       class="cell"
       open={isShown.value}
       onToggle={({ currentTarget }) => {
@@ -49,11 +58,18 @@ export function Cell({ cell, record, path, isFirst }: CellProps) {
         <span class={`status ${failed ? 'failed' : status}`}>
           {failed ? 'error' : cell.isSuspended ? 'suspended' : STATUS_WORDS[status]}
         </span>
-        <code>{line === '' ? `cell ${cell.cell + 1}` : line}</code>
+        <span class="number">cell {cell.cell}</span>
+        <code>{line}</code>
         <span class="time">{timeText(total)}</span>
       </summary>
       {isShown.value && (
         <>
+          {code !== '' && (
+            // biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must scroll the code
+            <pre class="output code" tabIndex={0}>
+              {code}
+            </pre>
+          )}
           <Way cell={cell} total={total} />
           <p>{wayText(cell)}</p>
           {cell.refusals.length > 0 && <Refusals cell={cell} />}

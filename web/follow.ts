@@ -1,5 +1,6 @@
 import { signal } from '@preact/signals';
 import type { SystemStatus } from '../live/api/admin-types.ts';
+import { clockText } from './moments.ts';
 
 const EVERY_MS = 1_000;
 const LIMIT_MS = 5_000;
@@ -19,7 +20,7 @@ export async function follow(): Promise<void> {
       const answer = await ask();
       if (answer === undefined) return;
       if (typeof answer === 'string')
-        trouble.value = `${answer} Last updated at ${since.toLocaleTimeString()}.`;
+        trouble.value = `${answer} Last updated at ${clockText(since.getTime())}.`;
       else {
         status.value = answer;
         trouble.value = '';
@@ -39,7 +40,7 @@ async function ask(): Promise<SystemStatus | string | undefined> {
   const response = await asked.catch(() => undefined);
   if (response === undefined) return 'The gateway is not responding. This page will reconnect.';
   if (response.status === 403)
-    return 'Your token is no longer valid: open the URL that "nbos up" prints.';
+    return 'You are signed out, or your access has ended. Sign in again, or ask your administrator.';
   if (response.status === 204) return undefined;
   if (!response.ok) return `The gateway returned an error (${response.status}).`;
   // The connection may end in the middle of the answer.

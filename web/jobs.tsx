@@ -1,9 +1,11 @@
 import type { Signal } from '@preact/signals';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import { gpusText } from '../core/text.ts';
 import type { JobLogPage, JobStatus } from '../live/api/job-types.ts';
 import { ask } from './ask.ts';
+import { momentText } from './moments.ts';
 import { usePolled } from './polled.ts';
+import { useScrollToEnd } from './scroll-to-end.ts';
 
 /** How much of the end of a log is shown. */
 const LOG_BYTES = 100_000;
@@ -18,7 +20,7 @@ interface JobsProps {
 }
 
 /** Terminals and shells are listed only if their user may have to act, or has missed their end. */
-function isListed({ role, gpus, endedAt, leftRunning, closedFor }: JobStatus): boolean {
+export function isListed({ role, gpus, endedAt, leftRunning, closedFor }: JobStatus): boolean {
   if (role === 'batch' || leftRunning.length > 0) return true;
   return gpus > 0 && (endedAt === null || closedFor !== null);
 }
@@ -51,8 +53,23 @@ function cancelQuestion({ kind, leftRunning }: JobStatus): string {
     : question;
 }
 
-function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
-  const { id, kind, command, state, gpus, reason, exitCode, submittedAt, endedAt } = job;
+/** What a job runs. */
+export function commandText({ name, kind, command, leftRunning, parameters }: JobStatus): string {
+  return [
+    name && `${name}: `,
+    kind === 'shell' ? 'Terminal' : command.join(kind === 'notebook' ? ' → ' : ' '),
+    leftRunning.length > 0 ? `, closed. Still running: ${leftRunning.join(', ')}` : '',
+    ...Object.entries(parameters).map(([key, value]) => ` ${key}=${value}`),
+  ].join('');
+}
+
+export function jobStateText({ state, exitCode }: JobStatus): string {
+  return `${state}${exitCode ? ` with exit code ${exitCode}` : ''}`;
+}
+
+/** One job, with its buttons and its log. */
+export function Job({ job, base, opened, isShown }: Omit<JobsProps, 'user'> & { job: JobStatus }) {
+  const { id, gpus, reason, submittedAt, endedAt } = job;
   const [outcome, setOutcome] = useState('');
   const [url, isOpen] = [`${base}nbos/jobs/${id}`, opened.value === id];
   const act = (what: string, told: string) =>
@@ -62,16 +79,9 @@ function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
     );
   return (
     <article>
-      <b>
-        {job.name && `${job.name}: `}
-        {kind === 'shell' ? 'Terminal' : command.join(kind === 'notebook' ? ' → ' : ' ')}
-        {job.leftRunning.length > 0 && `, closed. Still running: ${job.leftRunning.join(', ')}`}
-        {Object.entries(job.parameters).map(([name, value]) => ` ${name}=${value}`)}
-      </b>
+      <b>{commandText(job)}</b>
       <small>
-        {state}
-        {exitCode ? ` with exit code ${exitCode}` : ''} · {gpusText(gpus)} ·{' '}
-        {new Date(submittedAt).toLocaleString()} · {id}
+        {jobStateText(job)} · {gpusText(gpus)} · {momentText(Date.parse(submittedAt))} · {id}
       </small>
       <small>{(endedAt === null && outcome) || reason}</small>
       <button
@@ -100,16 +110,18 @@ function Job({ job, base, opened, isShown }: JobsProps & { job: JobStatus }) {
 }
 
 function Log({ url, isShown }: { url: string; isShown: () => boolean }) {
-  const [page] = usePolled<JobLogPage>(`${url}/log?last=${LOG_BYTES}`, isShown);
-  const box = useRef<HTMLPreElement>(null);
-  useEffect(() => box.current?.scrollTo(0, box.current.scrollHeight), [page?.end]);
-  if (page === undefined) return null;
+  const [page, trouble] = usePolled<JobLogPage>(`${url}/log?last=${LOG_BYTES}`, isShown);
+  const box = useScrollToEnd<HTMLPreElement>(page?.end);
+  if (page === undefined) return <small>{trouble}</small>;
   const bytes = page.outputs.map(({ data }) => atob(data)).join('');
   const text = new TextDecoder().decode(Uint8Array.from(bytes, (each) => each.charCodeAt(0)));
   return (
     <>
       {page.isCut && <small>This is only the end. For all of it: nbos logs {page.job.id}</small>}
-      <pre ref={box}>{asTerminalShows(text) || 'No output.'}</pre>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must scroll the log */}
+      <pre ref={box} tabIndex={0}>
+        {asTerminalShows(text) || 'No output.'}
+      </pre>
     </>
   );
 }

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { useEffect, useRef } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { gpusText } from '../core/text.ts';
 import type { CellRecord } from '../live/api/admin-types.ts';
 import { jobIdOf } from '../live/api/job-name.ts';
@@ -7,13 +7,15 @@ import { SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Actions, Outcome } from './actions.tsx';
 import { ask } from './ask.ts';
 import { Cell } from './cell.tsx';
-import { view } from './model/model.ts';
+import { chosenCell, view } from './model/model.ts';
 import type { CellView } from './model/view.ts';
+import { Panel } from './panel.tsx';
 import type { NotebookRow } from './rows.ts';
-import { choose, State } from './state.tsx';
+import { State } from './state.tsx';
 import { savedSizeText, timeText } from './words.ts';
 
-const SHOWN_CELLS = 20;
+/** Cells shown before "Show all". More would slow the page. */
+const MANY_CELLS = 200;
 /** source code, message id and state of the selected notebook's cells, fetched from the gateway */
 const records = signal<{ id: string; cells: readonly CellRecord[] }>({ id: '', cells: [] });
 
@@ -22,7 +24,9 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   const { id, name, held, kernel } = row;
   const isLive = kernel !== undefined;
   const newest = cells[0];
-  const section = useFocus();
+  const [isWhole, setWhole] = useState(false);
+  const chosenAt = cells.findIndex(({ cell }) => cell === chosenCell.value);
+  const shown = isWhole ? cells : cells.slice(0, Math.max(MANY_CELLS, chosenAt + 1));
   // The page already shows the cause of a wait as the notebook's state.
   const outlook = kernel?.queue[0]?.more;
   // Refetch the cells' source code and state whenever a cell is added or the newest changes status.
@@ -38,19 +42,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   const told = records.value.id === id ? records.value.cells : [];
   const known = new Map(told.map((record) => [record.cell, record]));
   return (
-    <section
-      ref={section}
-      class="notebook"
-      aria-labelledby="notebook"
-      tabIndex={-1}
-      onKeyDown={({ key }) => key === 'Escape' && choose(id)}
-    >
-      <div class="title">
-        <h2 id="notebook">{name}</h2>
-        <button type="button" class="plain close" aria-label="Close" onClick={() => choose(id)}>
-          ×
-        </button>
-      </div>
+    <Panel title={name}>
       <p>
         <State state={row.state} /> {doingText(row, newest)}
       </p>
@@ -74,32 +66,35 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
       {cells.length === 0 && (
         <p class="empty">{jobIdOf(name) ? 'The job has not started.' : 'No cell has run yet.'}</p>
       )}
-      {cells.slice(0, SHOWN_CELLS).map((cell, at) => {
+      {shown.map((cell, at) => {
         const record = known.get(cell.cell);
+        // A restarted gateway may use a number again. Its record is then that of the newest cell.
+        known.delete(cell.cell);
         const path =
           record === undefined
             ? ''
             : `nbos/kernels/${id}/cells/${encodeURIComponent(record.msgId)}`;
-        return <Cell key={cell.cell} cell={cell} record={record} path={path} isFirst={at === 0} />;
+        const isChosen = at === chosenAt;
+        const isFirst = at === Math.max(0, chosenAt);
+        const key = `${cell.submittedAt} ${cell.cell} ${isChosen}`;
+        return (
+          <Cell
+            key={key}
+            cell={cell}
+            record={record}
+            path={path}
+            isFirst={isFirst}
+            isChosen={isChosen}
+          />
+        );
       })}
-    </section>
+      {shown.length < cells.length && (
+        <button type="button" class="more" onClick={() => setWhole(true)}>
+          Show all {cells.length} cells
+        </button>
+      )}
+    </Panel>
   );
-}
-
-/** Focuses the notebook's details panel when it opens, and restores the focus when it closes. */
-function useFocus() {
-  const section = useRef<HTMLElement>(null);
-  useEffect(() => {
-    const { current } = section;
-    const before = document.activeElement as HTMLElement | null;
-    current?.focus({ preventScroll: true });
-    return () => {
-      const { activeElement: now, body } = document;
-      // Leave the focus alone if the user has moved it, as by selecting another notebook.
-      if (now === body || current?.contains(now)) before?.focus({ preventScroll: true });
-    };
-  }, []);
-  return section;
 }
 
 function doingText(

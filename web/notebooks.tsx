@@ -2,6 +2,7 @@ import { signal } from '@preact/signals';
 import { jobIdOf } from '../live/api/job-name.ts';
 import { needsAttention, SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Outcome } from './actions.tsx';
+import { status } from './follow.ts';
 import { sizeText } from './gpu-bars.tsx';
 import { chosen } from './model/model.ts';
 import { COLUMNS, type Column, inOrder, sortBy, sorted } from './order.ts';
@@ -63,8 +64,9 @@ export function Notebooks({ rows, isPast }: { rows: readonly NotebookRow[]; isPa
       {rows.length === 0 && isPast && <p class="empty">No notebook was open.</p>}
       {rows.length === 0 && !isPast && (
         <p class="empty">
-          You have no open notebook. In JupyterLab, choose the “NotebookOS” kernel.{' '}
-          <code>nbos connect</code> prints other ways to connect.
+          {status.value?.user?.admin ? 'Nobody has an' : 'You have no'} open notebook. In
+          JupyterLab, choose the “NotebookOS” kernel. <code>nbos connect</code> prints other ways to
+          connect.
         </p>
       )}
       {rows.length > 0 && shown.length === 0 && <p class="empty">No notebooks match.</p>}

@@ -1,7 +1,8 @@
 import { signal } from '@preact/signals';
-import { useEffect, useLayoutEffect, useMemo, useRef } from 'preact/hooks';
+import { useEffect, useMemo } from 'preact/hooks';
 import { textOf } from '../live/gateway/api/output-text.ts';
 import { ask } from './ask.ts';
+import { useScrollToEnd } from './scroll-to-end.ts';
 
 const AGAIN_MS = 1_000;
 /**
@@ -9,7 +10,6 @@ const AGAIN_MS = 1_000;
  * request, so that large outputs are fetched less often.
  */
 const PAUSES = 10;
-const NEAR_PX = 10;
 const MAX_CHARS = 20_000;
 const IMAGES = ['image/png', 'image/jpeg'] as const;
 /** ANSI escape sequences for colours and cursor movement. */
@@ -27,7 +27,7 @@ export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
     return () => end.abort();
   }, [path, isOpen]);
   const now = outputs.value;
-  const box = useEnd(now);
+  const box = useScrollToEnd<HTMLDivElement>(now);
   if (now === undefined) return null;
   const text = textOf(now).replace(ESCAPES, '');
   const images = now.flatMap(imageOf);
@@ -43,20 +43,6 @@ export function Output({ path, isOpen }: { path: string; isOpen: boolean }) {
       ))}
     </div>
   );
-}
-
-/** Scrolls to the end of the output, unless the user has scrolled up. */
-function useEnd(now: unknown) {
-  const box = useRef<HTMLDivElement>(null);
-  const end = useRef(0);
-  useLayoutEffect(() => {
-    const { current } = box;
-    if (current === null) return;
-    const isAtEnd = current.scrollTop + current.clientHeight >= end.current - NEAR_PX;
-    if (isAtEnd) current.scrollTop = current.scrollHeight;
-    end.current = current.scrollHeight;
-  }, [now]);
-  return box;
 }
 
 async function watch(

@@ -1,22 +1,24 @@
-import { signal } from '@preact/signals';
 import { render } from 'preact';
+import type { JobStatus } from '../live/api/job-types.ts';
 import { Question } from './actions.tsx';
 import { Activity } from './activity.tsx';
+import { followAddress, page } from './address.ts';
 import { Cluster } from './cluster.tsx';
 import { follow, status, trouble } from './follow.ts';
 import { Health } from './health.tsx';
 import { Home, labUrl } from './home.tsx';
+import { JobPanel, JobTable } from './job-table.tsx';
 import { chosen, isOver, journalTrouble, moment, run, startModel, view } from './model/model.ts';
 import { Notebook } from './notebook.tsx';
 import { Notebooks } from './notebooks.tsx';
+import { usePolled } from './polled.ts';
 import { hostRows, notebookRows, usageOf } from './rows.ts';
 import { Time, TimeBar } from './time.tsx';
+import { Waits } from './waits.tsx';
 import { Workloads } from './workloads/workloads.tsx';
 
 const root = document.getElementById('page');
 const hasLab = root?.hasAttribute('data-lab') === true;
-/** An ordinary user has switched from the home page to the dashboard. */
-const showsAll = signal(false);
 
 /** The root component of the dashboard, for a live system or a finished run. */
 export function Page() {
@@ -34,11 +36,15 @@ export function Page() {
   const asleep = isPast || !told?.totals ? sleeping : told.totals.asleep + (told.keptKernels ?? 0);
   const open = notebooks.find(({ id }) => id === chosen.value);
   const hasHome = hasLab && told?.user?.admin === false;
-  const isHome = hasHome && !showsAll.value;
+  const isHome = hasHome && page.value !== 'dashboard';
   const switchPage = (): void => {
     moment.value = undefined;
-    showsAll.value = isHome;
+    page.value = isHome ? 'dashboard' : undefined;
   };
+  const [jobs = []] = usePolled<JobStatus[]>('nbos/jobs', () => status.peek() !== undefined);
+  const job = jobs.find(
+    ({ id, kernel }) => id === chosen.value || (kernel && kernel === chosen.value),
+  );
   return (
     <>
       <header>
@@ -110,14 +116,22 @@ export function Page() {
             {!now?.unrecorded.includes('notebooks') && (
               <Notebooks rows={notebooks} isPast={isPast} />
             )}
+            {!isPast && <JobTable jobs={jobs} />}
           </div>
-          <div class="column">
+          <div class="column side">
             {open !== undefined && <Notebook key={open.id} row={open} cells={now?.cells ?? []} />}
+            {open === undefined && job !== undefined && <JobPanel key={job.id} job={job} />}
             <Activity
               viewer={told?.user?.id}
               happenings={now?.happenings}
-              open={new Set(notebooks.map(({ id }) => id))}
+              open={
+                new Set([
+                  ...notebooks.map(({ id }) => id),
+                  ...jobs.map(({ kernel }) => kernel).filter(Boolean),
+                ])
+              }
             />
+            <Waits seesAll={told?.user?.admin !== false} />
           </div>
           <Workloads />
         </main>
@@ -128,6 +142,7 @@ export function Page() {
 }
 
 if (root !== null) {
+  followAddress();
   render(<Page />, root);
   startModel();
   void follow();

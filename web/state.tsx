@@ -1,4 +1,4 @@
-import { chosen } from './model/model.ts';
+import { chosen, chosenCell } from './model/model.ts';
 import type { NotebookRow } from './rows.ts';
 import { STATE_WORDS } from './words.ts';
 
@@ -9,5 +9,6 @@ export function State({ state }: Pick<NotebookRow, 'state'>) {
 
 /** Selects a notebook and opens its details, or deselects it if it is already selected. */
 export function choose(id: string): void {
+  chosenCell.value = undefined;
   chosen.value = chosen.value === id ? '' : id;
 }

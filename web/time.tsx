@@ -1,34 +1,16 @@
 import { useSignalEffect } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import UPlot from 'uplot';
-import { type Chart, MEMORY_LAYERS, type MemoryLayer } from './model/chart.ts';
+import { address, RANGES } from './address.ts';
+import { Copy } from './copy.tsx';
+import { type Chart, defaultSpanMs, MEMORY_LAYERS, type MemoryLayer } from './model/chart.ts';
 import { answer, chart, isOver, moment, run, span, view } from './model/model.ts';
+import { isDated, momentText, zoneText } from './moments.ts';
 import { WhatIfForm } from './what-if.tsx';
 
 const HEIGHT = 220;
 /** Minimum distance between labels on the time axis, in px. */
 const WIDEST_MOMENT = 90;
-const SPANS: readonly (readonly [ms: number, name: string])[] = [
-  [600_000, '10 minutes'],
-  [3_600_000, '1 hour'],
-  [86_400_000, '1 day'],
-  [7 * 86_400_000, '1 week'],
-  [Number.MAX_SAFE_INTEGER, 'all'],
-];
-/** Timestamps below this (ten years) are shown as time since a simulation's start, not as dates. */
-const FIRST_DATE_MS = 86_400_000 * 3_650;
-
-/** Formats a time as a date, or as an offset from the start of a simulated run. */
-export function momentText(atMs: number): string {
-  if (atMs > FIRST_DATE_MS)
-    return new Date(atMs).toLocaleString([], { dateStyle: 'medium', timeStyle: 'medium' });
-  return `day ${1 + Math.floor(atMs / 86_400_000)}, ${new Date(atMs).toISOString().slice(11, 19)}`;
-}
-
-/** Like `momentText`, without the date. */
-export function clockText(atMs: number): string {
-  return atMs > FIRST_DATE_MS ? new Date(atMs).toLocaleTimeString() : momentText(atMs);
-}
 
 /** The time slider, which stays at the top of the window while the page scrolls. */
 export function TimeBar() {
@@ -46,17 +28,19 @@ export function TimeBar() {
       <button type="button" disabled={at === undefined} onClick={() => go(undefined)}>
         {isOver.value ? 'Go to end' : 'Back to now'}
       </button>
+      <Copy text={address.value} title="Copy link" />
     </div>
   );
 }
 
 function go(to: number | undefined): void {
-  moment.value = to;
+  moment.value = to && Math.round(to);
 }
 
 /** The usage chart. Clicking it shows the page at that past moment. */
 export function Time({ hasWhatIf }: { hasWhatIf: boolean }) {
   const now = chart.value;
+  const endMs = 1000 * (now?.times.at(-1) ?? 0);
   // The answer to a what-if counts whole GPUs.
   const showsMemory = now?.memory !== undefined && answer.value === undefined;
   return (
@@ -64,15 +48,16 @@ export function Time({ hasWhatIf }: { hasWhatIf: boolean }) {
       <h2>{showsMemory ? 'GPU memory over time' : 'Usage over time'}</h2>
       <p class="help">
         Click the chart or move the slider at the top to see the dashboard at an earlier time.
+        {isDated(endMs) && ` Times are in ${zoneText(endMs)}.`}
       </p>
       <fieldset class="spans">
         <legend class="hidden">Time range</legend>
-        {SPANS.map(([ms, name]) => (
+        {RANGES.map(({ ms, title: name }) => (
           <label key={name}>
             <input
               type="radio"
               name="span"
-              checked={span.value === ms}
+              checked={(span.value ?? defaultSpanMs(isOver.value)) === ms}
               onChange={() => {
                 span.value = ms;
               }}
@@ -93,7 +78,7 @@ export function Time({ hasWhatIf }: { hasWhatIf: boolean }) {
   );
 }
 
-function Slider({ times }: Chart) {
+function Slider({ times, reachesEnd }: Chart) {
   const [first, last] = [times[0]! * 1000, times.at(-1)! * 1000];
   const at = moment.value ?? last;
   return (
@@ -107,7 +92,7 @@ function Slider({ times }: Chart) {
       value={at}
       onInput={({ currentTarget }) => {
         const to = Number(currentTarget.value);
-        go(to >= last ? undefined : to);
+        go(to >= last && reachesEnd ? undefined : to);
       }}
     />
   );
@@ -345,7 +330,7 @@ const range: UPlot.Range.Function = (_, __, max) => [0, Math.max(1, (max ?? 0) *
 
 /** An axis label, with only as much precision as the tick interval needs. */
 function shortMoment(atMs: number, stepMs: number): string {
-  if (atMs <= FIRST_DATE_MS) {
+  if (!isDated(atMs)) {
     const [day = '', time = ''] = momentText(atMs).split(', ');
     return stepMs >= 86_400_000 || time.startsWith('00:00') ? day : time.slice(0, 5);
   }

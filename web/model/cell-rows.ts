@@ -51,7 +51,7 @@ export function refusedBy(state: State, execution: Execution): Refused {
   return refused;
 }
 
-export function refusalsIn(refused: Refused, nameOf: (host: number) => string) {
+function refusalsIn(refused: Refused, nameOf: (host: number) => string) {
   return Array.from(refused ?? [], (code, host) => ({ code, host }))
     .filter(({ code }) => code !== 0)
     .map(({ code, host }) => ({
@@ -97,9 +97,47 @@ export function rowOf(
   };
 }
 
-export function stepsIn(row: CellRow): CellView['steps'] {
+/** The row of a cell that has not ended. */
+export function openRowOf(execution: Readonly<Execution>, at: number, refused: Refused): CellRow {
+  const { state } = execution;
+  const isRunning = state === 'running' || state === 'suspending' || state === 'replying';
+  return rowOf(execution, isRunning ? 'running' : 'waiting', at, refused);
+}
+
+function stepsIn(row: CellRow): CellView['steps'] {
   return STEPS.flatMap((step, index) => {
     const ms = row.steps[index]!;
     return ms > 0 ? [{ step, ms }] : [];
   });
+}
+
+/** How a journal part's numbers and times are shown. */
+export interface CellNames {
+  readonly epochMs: number;
+  /** id of the cell's notebook */
+  readonly notebook: string;
+  readonly hostName: (host: number) => string;
+}
+
+export function cellViewOf(row: CellRow, { epochMs, notebook, hostName }: CellNames): CellView {
+  const { cell, status, reason, migrations, attempt } = row;
+  return {
+    cell,
+    status,
+    reason,
+    migrations,
+    attempt,
+    notebook,
+    submittedAt: epochMs + row.submittedAt,
+    endedAt: row.endedAt === -1 ? -1 : epochMs + row.endedAt,
+    gpus: row.gpuMillis / 1000,
+    host: hostName(row.host),
+    steps: stepsIn(row),
+    refusals: refusalsIn(row.refused, hostName),
+  };
+}
+
+/** The name of a host in a journal part; '' for no host. */
+export function hostNameIn(names: ReadonlyMap<number, string> | undefined, host: number): string {
+  return host === -1 ? '' : (names?.get(host) ?? `host ${host}`);
 }

@@ -1,5 +1,6 @@
 import type { PartialConfig } from '../../core/config/options.ts';
 import type { Summary } from '../../sim/record/summary.ts';
+import type { CellView } from './view.ts';
 
 /** The layers of the chart of GPU memory, from its bottom to its top. */
 export const MEMORY_LAYERS = ['running', 'waiting', 'idle', 'outside', 'parked', 'queued'] as const;
@@ -20,8 +21,29 @@ export interface Chart {
   /** mean GPU memory in MB; undefined unless cells share GPUs of known sizes */
   readonly memory: Readonly<Record<MemoryLayer | 'total', readonly number[]>> | undefined;
   readonly totals: ChartTotals;
+  /** the longest waits in the chart's time range, longest first */
+  readonly waits: readonly Wait[];
+  /** false if the time range lies around a past moment, and ends before the journal does */
+  readonly reachesEnd: boolean;
   /** true while older history is still being fetched, so that the chart is incomplete */
   readonly isLoading: boolean;
+}
+
+/** A cell that the cluster has kept waiting. `id`, `path` and `user` are those of its notebook. */
+export interface Wait {
+  readonly id: string;
+  readonly path: string;
+  readonly user: string;
+  readonly cell: CellView;
+  /** the cell's delay and its suspensions */
+  readonly waitedMs: number;
+  /** a moment at which the cell was waiting, in ms since the epoch */
+  readonly at: number;
+}
+
+/** How far the chart reaches if the user has not chosen: an hour, or all of a finished run. */
+export function defaultSpanMs(isOver: boolean): number {
+  return isOver ? Number.MAX_SAFE_INTEGER : 3_600_000;
 }
 
 /** GPU-hours and cell statistics over the chart's whole time range. */

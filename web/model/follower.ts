@@ -1,11 +1,14 @@
 import { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
-import type { WhatIf, WhatIfAnswer } from './chart.ts';
+import { defaultSpanMs, type WhatIf, type WhatIfAnswer } from './chart.ts';
+import { withEarlierCells } from './earlier-cells.ts';
 import { linesOf, type Stretch } from './lines.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
 import { type PageLine, type Part, recordedPart, repeatedPart } from './part.ts';
 import { type JournalSource, Past } from './past.ts';
+import type { View } from './view.ts';
+import { longestWaits } from './waits.ts';
 import { basisOfJournal, tryOut } from './what-if.ts';
 
 /**
@@ -52,7 +55,11 @@ export class Follower {
   #whatIfAbort = new AbortController();
   #chosen = '';
   #moment = -1;
-  #spanMs = 0;
+  #chosenSpanMs = 0;
+  /** the end of the chart's time range; undefined while the range follows the present */
+  #untilMs: number | undefined;
+  /** when the selected notebook was opened, in ms since the epoch */
+  #openedAt = Number.POSITIVE_INFINITY;
   #isLoading = false;
   #isBuildingView = false;
   #changedAt = 0;
@@ -106,6 +113,7 @@ export class Follower {
 
   /** Marks the run as finished, which freezes "now" at its last event. */
   end(): void {
+    this.#isLacking ||= !this.#isOver;
     this.#isOver = true;
     this.#isCurrent = true;
     this.#options.notify({ isOver: true });
@@ -123,11 +131,38 @@ export class Follower {
       return;
     }
     this.#chosen = chosen ?? this.#chosen;
-    this.#spanMs = span ?? this.#spanMs;
+    this.#chosenSpanMs = span ?? this.#chosenSpanMs;
     this.#moment = moment ?? this.#moment;
     this.#changedAt = this.#options.now();
     this.#shownAt = Number.NEGATIVE_INFINITY;
-    if (span !== undefined) this.#isLacking = true;
+    if (span !== undefined) {
+      this.#isLacking = true;
+      this.#chartedAt = Number.NEGATIVE_INFINITY;
+    }
+    if (span !== undefined || moment === -1) this.#moveRange(undefined);
+  }
+
+  get #spanMs(): number {
+    return this.#chosenSpanMs || defaultSpanMs(this.#isOver);
+  }
+
+  #moveRange(untilMs: number | undefined): void {
+    if (untilMs === this.#untilMs) return;
+    this.#untilMs = untilMs;
+    this.#isLacking = true;
+    this.#chartedAt = Number.NEGATIVE_INFINITY;
+  }
+
+  /**
+   * Centres the chart's time range on the selected moment if that lies outside it. The range stays
+   * put otherwise, or the slider would move under the pointer.
+   */
+  #keepMomentInRange(part: Part): void {
+    const nowMs = this.#nowOf(part);
+    const untilMs = this.#untilMs ?? nowMs;
+    if (this.#moment >= untilMs - this.#spanMs && this.#moment <= untilMs) return;
+    const centred = this.#moment + this.#spanMs / 2;
+    this.#moveRange(centred < nowMs ? centred : undefined);
   }
 
   /**
@@ -138,7 +173,10 @@ export class Follower {
     const part = this.#live?.part;
     if (part === undefined || !this.#isCurrent) return;
     if (this.#moment === -1) this.#showNow(part, now);
-    else await this.#showPast(part);
+    else {
+      this.#keepMomentInRange(part);
+      await this.#showPast(part);
+    }
     if (now - this.#chartedAt >= CHART_MS) this.#draw(now);
     if (this.#isLacking) void this.#load();
   }
@@ -149,7 +187,20 @@ export class Follower {
     if (!isDue || now - this.#shownAt < VIEW_MS) return;
     this.#shownAt = now;
     const at = this.#nowOf(part) - part.epochMs;
-    this.#options.notify({ view: part.view({ at, isPast: false, chosen: this.#chosen }) });
+    this.#show(part.view({ at, isPast: false, chosen: this.#chosen }));
+  }
+
+  /** Sends the page a view, with the selected notebook's cells from all loaded journal parts. */
+  #show(view: View): void {
+    const { openedAt = Number.POSITIVE_INFINITY } =
+      view.notebooks.find(({ id }) => id === this.#chosen) ?? {};
+    this.#isLacking ||= openedAt < this.#openedAt;
+    this.#openedAt = openedAt;
+    const cells =
+      this.#chosen === ''
+        ? view.cells
+        : withEarlierCells(view.cells, this.#chosen, this.#stretches.values(), view.at);
+    this.#options.notify({ view: { ...view, cells } });
   }
 
   /**
@@ -162,7 +213,7 @@ export class Follower {
     this.#shownAt = this.#options.now();
     try {
       const view = await this.#past.at(this.#moment, this.#chosen, epochMs);
-      if (view !== undefined && this.#moment !== -1) this.#options.notify({ view });
+      if (view !== undefined && this.#moment !== -1) this.#show(view);
     } finally {
       this.#isBuildingView = false;
     }
@@ -179,13 +230,17 @@ export class Follower {
     if (this.#live === undefined) return;
     const { stretches, fromMs, untilMs } = this.#shown(this.#live);
     const chart = linesOf(stretches, fromMs, untilMs);
-    this.#options.notify({ chart: { ...chart, isLoading: this.#isLoading || this.#isLacking } });
+    const waits = longestWaits(stretches, fromMs, untilMs);
+    const reachesEnd = this.#untilMs === undefined;
+    const isLoading = this.#isLoading || this.#isLacking;
+    this.#options.notify({ chart: { ...chart, waits, reachesEnd, isLoading } });
   }
 
   /** All loaded chart data, and the time range to draw. */
   #shown({ name, part }: Live) {
-    const untilMs = this.#nowOf(part);
-    const known = new Map(this.#stretches).set(name, part.stretch(untilMs - part.epochMs));
+    const nowMs = this.#nowOf(part);
+    const untilMs = this.#untilMs ?? nowMs;
+    const known = new Map(this.#stretches).set(name, part.stretch(nowMs - part.epochMs));
     const stretches = [...known.values()];
     const starts = stretches.flatMap(({ epochMs, samples: [first] }) =>
       first === undefined ? [] : [epochMs + first.at],
@@ -215,7 +270,7 @@ export class Follower {
     return basis ? tryOut(wanted, basis, signal) : refusal('No cell was recorded in this period.');
   }
 
-  /** Fetches the journal parts that the chart's time span still lacks, newest first. */
+  /** Fetches the journal parts that the chart or the selected notebook still lacks, newest first. */
   async #load(): Promise<void> {
     if (this.#isLoading) return;
     this.#isLacking = false;
@@ -224,6 +279,7 @@ export class Follower {
       for (let next = await this.#missing(); next !== undefined; next = await this.#missing()) {
         const part = await this.#past.whole(next, this.#live?.part.epochMs ?? -1);
         this.#stretches.set(next, part?.stretch() ?? EMPTY);
+        if (this.#chosen !== '') this.#shownAt = Number.NEGATIVE_INFINITY;
         this.#draw(this.#options.now());
       }
     } catch {
@@ -237,7 +293,8 @@ export class Follower {
 
   async #missing(): Promise<string | undefined> {
     const parts = await this.#options.list();
-    const since = (this.#live === undefined ? 0 : this.#nowOf(this.#live.part)) - this.#spanMs;
+    const endMs = this.#untilMs ?? (this.#live === undefined ? 0 : this.#nowOf(this.#live.part));
+    const since = Math.min(endMs - this.#spanMs, this.#openedAt);
     return parts.findLast(({ name }, index) => {
       const untilMs = parts[index + 1]?.fromMs ?? Number.POSITIVE_INFINITY;
       return name !== this.#live?.name && !this.#stretches.has(name) && untilMs > since;

@@ -15,6 +15,10 @@ export interface Stretch {
   readonly sessions: readonly PastSession[];
   /** the cells that ended in this time range */
   readonly cells: readonly CellRow[];
+  /** each notebook's cell that was waiting or running at the end of this time range */
+  readonly active?: readonly CellRow[];
+  readonly resumptions?: readonly Resumption[];
+  readonly hostNames?: ReadonlyMap<number, string>;
   readonly sharedMemory?: SharedMemory | undefined;
   /** samples of cumulative GPU time, oldest first; the last is at the end of the journal part */
   readonly samples: readonly Sample[];
@@ -28,6 +32,15 @@ export interface Stretch {
    * only for runs that saved no data on single cells.
    */
   readonly needed?: readonly { readonly at: number; readonly oracleGpus: number }[];
+}
+
+/** The end of one suspension of a cell. */
+export interface Resumption {
+  readonly session: number;
+  readonly cell: number;
+  readonly at: number;
+  /** the length of all of the cell's suspensions so far */
+  readonly suspendedMs: number;
 }
 
 type Demand = Pick<CellRow, 'session' | 'submittedAt' | 'gpuMillis'>;
@@ -47,7 +60,7 @@ export function linesOf(
   stretches: readonly Stretch[],
   fromMs: number,
   untilMs: number,
-): Omit<Chart, 'isLoading'> {
+): Omit<Chart, 'isLoading' | 'waits' | 'reachesEnd'> {
   const grid = new Grid(fromMs, untilMs);
   const [provisioned, bound, held] = [grid.line(), grid.line(), grid.line()];
   const [reserved, oracle] = [grid.line(), grid.line()];
@@ -124,7 +137,7 @@ type Answered = Parameters<typeof delayOf>[0] & { readonly submittedAt: number }
  * Computes cell delays, excluding time spent behind an earlier cell of the same notebook, which no
  * cluster could avoid.
  */
-class ClusterDelays {
+export class ClusterDelays {
   /** time at which each notebook's latest cell ended, by notebook */
   readonly #answeredAt = new Map<string | number, number>();
 

@@ -6,6 +6,7 @@ export interface ToWorker {
   readonly chosen?: string;
   /** the moment that the page should show, in ms since the epoch; -1 follows the present */
   readonly moment?: number;
+  /** the length of the chart's time range in ms; 0 for the default */
   readonly span?: number;
   readonly wanted?: WhatIf;
   /** true when the browser tab becomes hidden, false when it becomes visible again */

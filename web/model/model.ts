@@ -10,6 +10,8 @@ export const view = signal<View | undefined>(undefined);
 export const journalTrouble = signal('');
 /** Id of the selected notebook, whose cells `view` includes; '' for none. */
 export const chosen = signal('');
+/** Number of the selected notebook's cell whose details are open at first. */
+export const chosenCell = signal<number | undefined>(undefined);
 /**
  * The past moment that the user has selected, in ms since the epoch; undefined shows the present.
  */
@@ -22,8 +24,8 @@ export const isOver = signal(false);
  */
 export const run = signal<ViewedRun | undefined>(undefined);
 
-/** How far back the chart goes, ms; Infinity: as far as the journal is kept. */
-export const span = signal(3_600_000);
+/** The length of the chart's time range in ms, if the user has chosen one. */
+export const span = signal<number | undefined>(undefined);
 export const chart = signal<Chart | undefined>(undefined);
 /** The requested what-if scenario, if any. */
 export const wanted = signal<WhatIf | undefined>(undefined);
@@ -39,14 +41,10 @@ export function startModel(): void {
   worker.onmessage = ({ data }: MessageEvent<FromWorker>) => {
     if (data.view !== undefined) view.value = data.view;
     if (data.trouble !== undefined) journalTrouble.value = data.trouble;
-    if (data.chart !== undefined) {
-      if (isOver.value && chart.value?.isLoading && !data.chart.isLoading) showBusiest(data.chart);
-      chart.value = data.chart;
-    }
+    if (data.chart !== undefined) chart.value = data.chart;
     if (data.answer !== undefined) answer.value = data.answer;
     if (data.isOver && !isOver.value) {
       isOver.value = true;
-      span.value = Number.MAX_SAFE_INTEGER;
       void askForRun();
     }
     if (data.isOutdated) loadAgain();
@@ -59,7 +57,7 @@ export function startModel(): void {
   document.addEventListener('visibilitychange', () => notify({ isHidden: document.hidden }));
   effect(() => notify({ chosen: chosen.value }));
   effect(() => notify({ moment: moment.value ?? -1 }));
-  effect(() => notify({ span: span.value }));
+  effect(() => notify({ span: span.value ?? 0 }));
   effect(() => {
     answer.value = undefined;
     if (wanted.value !== undefined) notify({ wanted: wanted.value });
@@ -69,12 +67,6 @@ export function startModel(): void {
 async function askForRun(): Promise<void> {
   const response = await fetch('nbos/run').catch(() => undefined);
   if (response?.ok) run.value = (await response.json()) as ViewedRun;
-}
-
-/** Opens a finished run at its busiest moment, because the cluster is empty at the end. */
-function showBusiest({ times, bound }: Chart): void {
-  const max = bound.indexOf(Math.max(...bound));
-  moment.value ??= times[max]! * 1000;
 }
 
 const AGAIN_MS = 60_000;

@@ -3,6 +3,7 @@ import { fromRecordText, type RecordLine } from '../../core/record/history.ts';
 import { JOURNAL_VERSION, type JournalLine, type JournalStart } from '../../core/record/journal.ts';
 import { historyOfPart } from '../../core/record/journal-history.ts';
 import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
+import { openRowOf } from './cell-rows.ts';
 import type { Stretch } from './lines.ts';
 import { policies } from './policies.ts';
 import { recordView } from './record-view.ts';
@@ -55,6 +56,11 @@ export function repeatedPart(start: JournalStart): Part {
     stretch: (until = replay.at) => ({
       epochMs,
       cells,
+      active: core.state.sessions
+        .flatMap((session) => core.state.executions.slots[session?.active ?? -1] ?? [])
+        .map((execution) => openRowOf(execution, until, undefined)),
+      resumptions: replay.resumptions,
+      hostNames: replay.hostNames,
       hostSizes: core.state.hostTypes,
       sharedMemory: replay.gpuMemory.measured(),
       mostHosts: core.state.totals.hostsPeak,

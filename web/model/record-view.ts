@@ -8,9 +8,9 @@ import {
 } from '../../core/record/history.ts';
 import { STEP } from '../../core/state/execution.ts';
 import type { NamedGpu, NamedHolder } from '../../live/api/gpu-usage.ts';
-import { stepsIn } from './cell-rows.ts';
+import { cellViewOf, hostNameIn } from './cell-rows.ts';
 import { rowOfRecord } from './recorded.ts';
-import { SHOWN_CELLS, SHOWN_HAPPENINGS, type Wanted } from './replay-view.ts';
+import { SHOWN_HAPPENINGS, type Wanted } from './replay-view.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from './view.ts';
 
 /** Builds the view of one moment from a run's recorded outcomes, without running the scheduler. */
@@ -100,7 +100,7 @@ class RecordViewBuilder {
   }
 
   #hostName(host: number): string {
-    return host === -1 ? '' : (this.#hostNames.get(host) ?? `host ${host}`);
+    return hostNameIn(this.#hostNames, host);
   }
 
   host({ name, upAt, gpuType }: PastHost): HostView {
@@ -131,22 +131,11 @@ class RecordViewBuilder {
   }
 
   #cell(past: PastCell): CellView {
-    const row = rowOfRecord(past, this.#at);
-    const { epochMs } = this.#history;
-    return {
-      notebook: this.#sessions.get(row.session)?.id ?? `#${row.session}`,
-      cell: row.cell,
-      status: row.status,
-      reason: row.reason,
-      submittedAt: epochMs + row.submittedAt,
-      endedAt: row.endedAt === -1 ? -1 : epochMs + row.endedAt,
-      gpus: row.gpuMillis / 1000,
-      host: this.#hostName(row.host),
-      migrations: row.migrations,
-      attempt: row.attempt,
-      steps: stepsIn(row),
-      refusals: [],
-    };
+    return cellViewOf(rowOfRecord(past, this.#at), {
+      epochMs: this.#history.epochMs,
+      notebook: this.#sessions.get(past.session)?.id ?? `#${past.session}`,
+      hostName: (host) => this.#hostName(host),
+    });
   }
 
   cellsOf(notebook: string): CellView[] {
@@ -154,10 +143,7 @@ class RecordViewBuilder {
       ({ id, openedAt }) => id === notebook && openedAt <= this.#at,
     );
     const cells = this.#cells.get(session?.session ?? -1) ?? [];
-    return cells
-      .slice(-SHOWN_CELLS)
-      .reverse()
-      .map((cell) => this.#cell(cell));
+    return cells.toReversed().map((cell) => this.#cell(cell));
   }
 
   /** The activity log's events up to the shown moment, newest first. */

@@ -35,6 +35,10 @@ export function stretchOfRecord(history: History): Stretch {
     mostHosts: counts.reduce((max, count) => Math.max(max, count), 0),
     samples: samplesOf(changesOf(history), fromMs, untilMs),
     cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt)),
+    active: cells
+      .filter(({ status }) => status === 'unfinished')
+      .map((cell) => rowOfRecord(cell, untilMs)),
+    hostNames: new Map(hosts.map(({ host, name }) => [host, name])),
     needed: cells.length === 0 ? levels : [],
   };
 }

@@ -4,12 +4,11 @@ import { devicesIn } from '../../core/state/gpu.ts';
 import type { Host } from '../../core/state/host.ts';
 import { isUsable, type Session } from '../../core/state/session.ts';
 import { type NamedUsage, namedUsage } from '../../live/api/gpu-usage.ts';
-import { type CellRow, refusalsIn, rowOf, stepsIn } from './cell-rows.ts';
+import { type CellRow, cellViewOf, hostNameIn, openRowOf } from './cell-rows.ts';
 import type { RawHappening, Replay } from './replay.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from './view.ts';
 
 export const SHOWN_HAPPENINGS = 300;
-export const SHOWN_CELLS = 100;
 const STATES = { pending: 'coming', up: 'up', draining: 'draining', releasing: 'leaving' } as const;
 
 /** A request for a view of the cluster: the moment to show, and the selected notebook. */
@@ -103,8 +102,7 @@ class ReplayViewBuilder {
     return session === -1 ? '' : (this.#replay.names.get(session)?.kernel ?? `#${session}`);
   }
 
-  readonly hostId = (host: number): string =>
-    host === -1 ? '' : (this.#replay.hostNames.get(host) ?? `host ${host}`);
+  readonly hostId = (host: number): string => hostNameIn(this.#replay.hostNames, host);
 
   host(host: Host): HostView {
     const { containers } = this.#state;
@@ -150,29 +148,19 @@ class ReplayViewBuilder {
 
   execution(execution: Readonly<Execution>): CellView {
     const { state } = execution;
-    const isRunning = state === 'running' || state === 'suspending' || state === 'replying';
     const refused = this.#replay.refusedFor(execution);
-    const cell = this.cell(rowOf(execution, isRunning ? 'running' : 'waiting', this.#at, refused));
+    const cell = this.cell(openRowOf(execution, this.#at, refused));
     const isSuspended = state === 'suspended' && execution.turn?.awaitedMb === undefined;
     return isSuspended ? { ...cell, isSuspended: true } : cell;
   }
 
   cell(row: CellRow): CellView {
-    const { session, cell, status, reason, migrations, attempt } = row;
-    return {
-      cell,
-      status,
-      reason,
-      migrations,
-      attempt,
-      notebook: this.notebookId(session),
-      submittedAt: this.moment(row.submittedAt),
-      endedAt: this.moment(row.endedAt),
-      gpus: row.gpuMillis / 1000,
-      host: this.hostId(row.host),
-      steps: stepsIn(row),
-      refusals: refusalsIn(row.refused, this.hostId),
-    };
+    const { epochMs } = this.#replay;
+    return cellViewOf(row, {
+      epochMs,
+      notebook: this.notebookId(row.session),
+      hostName: this.hostId,
+    });
   }
 
   /** A notebook's cells, newest first: the waiting and running cells, then the finished ones. */
@@ -185,10 +173,7 @@ class ReplayViewBuilder {
     const rows = this.#replay.cells.filter((row) => row.session === session.id);
     return [
       ...open.reverse().map((execution) => this.execution(execution)),
-      ...rows
-        .slice(-SHOWN_CELLS)
-        .reverse()
-        .map((row) => this.cell(row)),
+      ...rows.reverse().map((row) => this.cell(row)),
     ];
   }
 

@@ -12,9 +12,10 @@ import {
   type JournalStart,
 } from '../../core/record/journal.ts';
 import { Core } from '../../core/scheduler.ts';
-import type { Execution } from '../../core/state/execution.ts';
+import { type Execution, stoodStillMs } from '../../core/state/execution.ts';
 import { GpuMemoryWatch } from '../../sim/recorded/gpu-memory.ts';
 import { type CellRow, type Refused, refusedBy, rowOf } from './cell-rows.ts';
+import type { Resumption } from './lines.ts';
 import { policies } from './policies.ts';
 import { Samples } from './samples.ts';
 import type { Happening, HappeningKind } from './view.ts';
@@ -58,6 +59,7 @@ export class Replay {
   readonly samples: Samples;
   readonly gpuMemory: GpuMemoryWatch;
   readonly cells: CellRow[] = [];
+  readonly resumptions: Resumption[] = [];
   readonly names = new Map<number, JournalSession>();
   readonly hostNames = new Map<number, string>();
   happenings: RawHappening[] = [];
@@ -174,10 +176,12 @@ export class Replay {
     const kind = FACTS[fact];
     if (kind === undefined) return;
     this.#notify({ at, kind, host, session, cell, gpuMillis, detail });
-    if (kind !== 'wait') return;
     const { state } = this.core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
-    if (execution?.cell === cell && !this.#refused.has(execution.id))
+    if (execution?.cell !== cell) return;
+    if (kind === 'resume')
+      this.resumptions.push({ session, cell, at, suspendedMs: stoodStillMs(execution, at) });
+    else if (kind === 'wait' && !this.#refused.has(execution.id))
       this.#refused.set(execution.id, refusedBy(state, execution));
   }
 

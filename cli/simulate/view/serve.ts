@@ -5,6 +5,7 @@ import { Hono } from 'hono';
 import { getCookie, setCookie } from 'hono/cookie';
 import { NbosError } from '../../../core/errors.ts';
 import type { ViewedRun } from '../../../core/record/history.ts';
+import { pageQuery } from '../../../live/api/page-address.ts';
 import {
   type ApiContext,
   type ApiEnvironment,
@@ -16,6 +17,11 @@ import {
   Streams,
 } from '../../../live/gateway/index.ts';
 import { basisToJson, type WhatIfBasis } from '../../../sim/recorded/what-if-basis.ts';
+
+const NO_ACCESS = {
+  message: 'This browser has no access to the run that is served here now',
+  reason: 'Open the address that "nbos view" has printed, and then this one again.',
+};
 
 /** The local HTTP server of `nbos view`. */
 export interface ViewServer {
@@ -41,10 +47,12 @@ export async function serveView(
     if (!hostAllowed(context.req.header('host') ?? '')) return context.text('wrong host', 403);
     if (context.req.query('token') === token) {
       setCookie(context, cookie, token, { httpOnly: true, sameSite: 'Lax', path: '/' });
-      return context.redirect('./', 303);
+      return context.redirect(`./${pageQuery(new URL(context.req.url).searchParams)}`, 303);
     }
     if (getCookie(context, cookie) !== token)
-      return context.text('Open the address that "nbos view" has printed.', 403);
+      return context.req.path === '/'
+        ? context.text(`${NO_ACCESS.message}. ${NO_ACCESS.reason}`, 403)
+        : context.json(NO_ACCESS, 403);
     context.set('user', { id: 'viewer', admin: true });
     return next();
   });

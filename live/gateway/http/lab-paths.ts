@@ -1,3 +1,4 @@
+import { pageQuery } from '../../api/page-address.ts';
 import { routingPath } from './secret-path.ts';
 
 /** Matches the path of a JupyterLab page, and captures its mode and its workspace. */
@@ -20,6 +21,7 @@ export function pageAfterLogin(target: string): string {
   const { pathname, searchParams } = new URL(target, 'http://gateway');
   const path = routingPath(pathname);
   if (LAB_PAGE.test(path)) return path;
+  if (path === '/' && pageQuery(searchParams) !== '') return `/${pageQuery(searchParams)}`;
   // For an app's ticket request, return to the app's address, which restarts the app's sign-in.
   const app = path === '/nbos/apps/ticket' ? (searchParams.get('path') ?? '') : path;
   const [prefix] = /^\/proxy\/[\w-]+/.exec(app) ?? [];

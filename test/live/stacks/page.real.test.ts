@@ -138,7 +138,7 @@ testWithPart(
       await page.getByRole('row', { name: /train\.ipynb.*Hibernated/ }).waitFor();
       assert.is((await system.kernel(id)).state, 'asleep');
       await act(page, 'Shut down');
-      await page.getByText('You have no open notebook.').waitFor();
+      await page.getByText('Nobody has an open notebook.').waitFor();
       assert.equal((await system.status()).kernels, []);
     } finally {
       await browser.close();

@@ -1,0 +1,109 @@
+import { batch, computed, effect, signal } from '@preact/signals';
+import type { PageParameter } from '../live/api/page-address.ts';
+import { chart, chosen, chosenCell, isOver, moment, span } from './model/model.ts';
+
+/** Keeps the browser's address equal to what the page shows, in both directions. */
+
+const PAGES = ['dashboard', 'people', 'hosts'] as const;
+export type PageName = (typeof PAGES)[number];
+/** The page that the user has chosen; undefined for the user's first page. */
+export const page = signal<PageName | undefined>(undefined);
+
+export const RANGES = [
+  { key: '10min', ms: 600_000, title: '10 minutes' },
+  { key: '1h', ms: 3_600_000, title: '1 hour' },
+  { key: '1d', ms: 86_400_000, title: '1 day' },
+  { key: '7d', ms: 7 * 86_400_000, title: '1 week' },
+  { key: 'all', ms: Number.MAX_SAFE_INTEGER, title: 'all' },
+] as const;
+
+/** A drag of the slider becomes one entry of the history, once the slider rests this long. */
+const REST_MS = 300;
+/** The latest time that a Date can hold. */
+const MAX_MOMENT_MS = 8.64e15;
+
+/** True until a finished run whose address names no moment has opened at its busiest one. */
+const seeksBusiest = signal(false);
+
+/** The address of what the page shows. It is absolute, because the page's base may hold a key. */
+export const address = computed(() => {
+  const end = isOver.value && !seeksBusiest.value ? 'end' : undefined;
+  return addressOf({
+    page: page.value,
+    at: moment.value === undefined ? end : Math.round(moment.value),
+    range: RANGES.find(({ ms }) => ms === span.value)?.key,
+    notebook: chosen.value || undefined,
+    cell: chosen.value === '' ? undefined : chosenCell.value,
+  });
+});
+
+export function addressOf(
+  shown: { [Name in PageParameter]?: string | number | undefined },
+): string {
+  const url = new URL(location.pathname, location.href);
+  for (const [name, value] of Object.entries(shown))
+    if (value !== undefined) url.searchParams.set(name, String(value));
+  return url.href;
+}
+
+/** Shows what `href` names, in place of all earlier choices. */
+export function show(href: string): void {
+  const query = new URL(href).searchParams;
+  const numberAt = (name: PageParameter): number | undefined => {
+    const text = query.get(name) ?? '';
+    return /^\d+$/.test(text) && Number(text) <= MAX_MOMENT_MS ? Number(text) : undefined;
+  };
+  batch(() => {
+    page.value = PAGES.find((each) => each === query.get('page'));
+    moment.value = numberAt('at');
+    span.value = RANGES.find(({ key }) => key === query.get('range'))?.ms;
+    chosen.value = query.get('notebook') ?? '';
+    chosenCell.value = numberAt('cell');
+    seeksBusiest.value = moment.value === undefined && query.get('at') !== 'end';
+  });
+}
+
+/** The properties of a link within the page, which needs no reload. */
+export function linkTo(href: string) {
+  const onClick = (event: MouseEvent): void => {
+    if (event.ctrlKey || event.metaKey || event.shiftKey) return;
+    event.preventDefault();
+    show(href);
+  };
+  return { href, onClick };
+}
+
+/** Shows what the address names, and from then on writes each choice into the history. */
+export function followAddress(): void {
+  const read = (): void => {
+    show(location.href);
+    history.replaceState(null, '', address.value);
+  };
+  read();
+  addEventListener('popstate', read);
+  effect(() => {
+    const href = address.value;
+    const write = (): void => {
+      if (address.peek() !== location.href) history.pushState(null, '', address.peek());
+    };
+    const timer = setTimeout(
+      write,
+      withoutMoment(href) === withoutMoment(location.href) ? REST_MS : 0,
+    );
+    return () => clearTimeout(timer);
+  });
+  // The cluster is empty at the end of a run.
+  effect(() => {
+    const { value: lines } = chart;
+    if (!isOver.value || !seeksBusiest.value || lines?.isLoading !== false) return;
+    moment.value ??= lines.times[lines.bound.indexOf(Math.max(...lines.bound))]! * 1000;
+    seeksBusiest.value = false;
+    history.replaceState(null, '', address.peek());
+  });
+}
+
+function withoutMoment(href: string): string {
+  const url = new URL(href);
+  url.searchParams.delete('at');
+  return url.href;
+}

@@ -1,0 +1,70 @@
+import { useSignal } from '@preact/signals';
+import { useState } from 'preact/hooks';
+import type { JobStatus } from '../live/api/job-types.ts';
+import { commandText, isListed, Job, jobStateText } from './jobs.tsx';
+import { chosen } from './model/model.ts';
+import { momentText } from './moments.ts';
+import { Panel } from './panel.tsx';
+import { choose } from './state.tsx';
+
+/** Rows shown before "Show all". */
+const MANY = 10;
+
+/** The jobs that this user may see, newest first. Unlike kernels, ended jobs stay listed. */
+export function JobTable({ jobs }: { jobs: readonly JobStatus[] }) {
+  const [isWhole, setWhole] = useState(false);
+  const listed = jobs.filter(isListed).reverse();
+  if (listed.length === 0) return null;
+  const shown = isWhole ? listed : listed.slice(0, MANY);
+  return (
+    <section class="listing" aria-labelledby="jobs">
+      <h2 id="jobs">Jobs</h2>
+      <table>
+        <thead>
+          <tr>
+            <th>Command</th>
+            <th>Owner</th>
+            <th>State</th>
+            <th class="minor">Submitted</th>
+          </tr>
+        </thead>
+        <tbody>
+          {shown.map((job) => (
+            <Row key={job.id} job={job} />
+          ))}
+        </tbody>
+      </table>
+      {shown.length < listed.length && (
+        <button type="button" class="more" onClick={() => setWhole(true)}>
+          Show all {listed.length} jobs
+        </button>
+      )}
+    </section>
+  );
+}
+
+function Row({ job }: { job: JobStatus }) {
+  const isChosen = chosen.value === job.id;
+  return (
+    <tr class={isChosen ? 'marked' : ''}>
+      <td class="in-name">
+        <button type="button" class="plain" aria-pressed={isChosen} onClick={() => choose(job.id)}>
+          <span class="clipped">{commandText(job)}</span>
+        </button>
+      </td>
+      <td>{job.user}</td>
+      <td class={job.state === 'failed' ? 'bad' : ''}>{jobStateText(job)}</td>
+      <td class="minor">{momentText(Date.parse(job.submittedAt))}</td>
+    </tr>
+  );
+}
+
+/** The details of the selected job, with its log. */
+export function JobPanel({ job }: { job: JobStatus }) {
+  const opened = useSignal(job.id);
+  return (
+    <Panel title={`Job ${job.id} of ${job.user}`}>
+      <Job job={job} base="" opened={opened} isShown={() => true} />
+    </Panel>
+  );
+}

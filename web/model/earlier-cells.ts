@@ -1,0 +1,34 @@
+import { type CellRow, cellViewOf, hostNameIn } from './cell-rows.ts';
+import type { Stretch } from './lines.ts';
+import type { CellView } from './view.ts';
+
+export function viewInStretch(
+  row: CellRow,
+  { epochMs, hostNames }: Stretch,
+  notebook: string,
+): CellView {
+  return cellViewOf(row, { epochMs, notebook, hostName: (host) => hostNameIn(hostNames, host) });
+}
+
+/**
+ * Adds to a notebook's `cells` at the moment `atMs` those that ended in earlier journal parts.
+ * Both lists are newest first.
+ */
+export function withEarlierCells(
+  cells: readonly CellView[],
+  notebook: string,
+  stretches: Iterable<Stretch>,
+  atMs: number,
+): CellView[] {
+  const keyOf = ({ submittedAt, cell }: CellView): string => `${submittedAt} ${cell}`;
+  const shown = new Set(cells.map(keyOf));
+  const earlier = [...stretches].flatMap((stretch) => {
+    const own = stretch.sessions.filter(({ id }) => id === notebook).map(({ session }) => session);
+    if (own.length === 0) return [];
+    return stretch.cells
+      .filter(({ session, endedAt }) => own.includes(session) && stretch.epochMs + endedAt <= atMs)
+      .map((row) => viewInStretch(row, stretch, notebook))
+      .filter((cell) => !shown.has(keyOf(cell)));
+  });
+  return [...cells, ...earlier.sort((a, b) => b.submittedAt - a.submittedAt || b.cell - a.cell)];
+}

@@ -1,0 +1,76 @@
+import { STEP } from '../../core/state/execution.ts';
+import type { CellRow } from './cell-rows.ts';
+import type { Wait } from './chart.ts';
+import { viewInStretch } from './earlier-cells.ts';
+import { ClusterDelays, type Resumption, type Stretch, startOf } from './lines.ts';
+
+const MAX_WAITS = 10;
+/** Nobody looks for a shorter wait. */
+const MIN_WAIT_MS = 1_000;
+
+interface Found {
+  readonly stretch: Stretch;
+  readonly row: CellRow;
+  readonly delayMs: number;
+  readonly waitedMs: number;
+  /** when the cell was first in its notebook's queue */
+  readonly firstAt: number;
+}
+
+/**
+ * The longest waits of the cells that were open in a time range, among the notebooks that this user
+ * may see. Time behind an earlier cell of the same notebook is no wait for the cluster.
+ */
+export function longestWaits(all: readonly Stretch[], fromMs: number, untilMs: number): Wait[] {
+  const stretches = all.toSorted((a, b) => startOf(a) - startOf(b));
+  const delays = new ClusterDelays();
+  const endedAt = new Map<string, number>();
+  const found: Found[] = [];
+  for (const stretch of stretches) {
+    const { epochMs, cells, sessions } = stretch;
+    const known = new Set(sessions.filter(({ isKnown }) => isKnown).map(({ session }) => session));
+    // The active cells of an earlier stretch appear again in a later one.
+    const active = stretch === stretches.at(-1) ? (stretch.active ?? []) : [];
+    for (const row of [...cells, ...active]) {
+      const key = `${epochMs} ${row.session}`;
+      const end = row.endedAt === -1 ? Number.POSITIVE_INFINITY : row.endedAt;
+      const firstAt = Math.max(row.submittedAt, endedAt.get(key) ?? 0);
+      endedAt.set(key, end);
+      const delayMs = delays.of(key, row, end);
+      const waitedMs = delayMs + row.steps[STEP.suspended]!;
+      const isInRange = epochMs + firstAt <= untilMs && epochMs + end >= fromMs;
+      if (waitedMs >= MIN_WAIT_MS && isInRange && known.has(row.session))
+        found.push({ stretch, row, delayMs, waitedMs, firstAt });
+    }
+  }
+  return found
+    .sort((a, b) => b.waitedMs - a.waitedMs)
+    .slice(0, MAX_WAITS)
+    .map((each) => waitOf(each, stretches));
+}
+
+function waitOf(found: Found, stretches: readonly Stretch[]): Wait {
+  const { stretch, row, waitedMs } = found;
+  const { id, path, user } = stretch.sessions.find(({ session }) => session === row.session)!;
+  const resumptions = stretches
+    .filter(({ epochMs }) => epochMs === stretch.epochMs)
+    .flatMap((each) => each.resumptions ?? [])
+    .filter(({ session, cell }) => session === row.session && cell === row.cell);
+  const at = Math.floor(stretch.epochMs + lastMomentOf(found, resumptions));
+  return { id, path, user, waitedMs, at, cell: viewInStretch(row, stretch, id) };
+}
+
+/** The last moment of the longest part of a cell's wait: its delay, or one of its suspensions. */
+function lastMomentOf(found: Found, resumptions: readonly Resumption[]): number {
+  const { stretch, row, delayMs, waitedMs, firstAt } = found;
+  // A record has no times of suspensions, and shows all waiting before the run.
+  if (stretch.resumptions === undefined) return firstAt + waitedMs - 1;
+  const end = row.endedAt === -1 ? stretch.samples.at(-1)!.at : row.endedAt;
+  const pauses = [...resumptions, { at: end, suspendedMs: row.steps[STEP.suspended]! }];
+  let longest = { at: firstAt + delayMs, ms: delayMs };
+  for (const [index, { at, suspendedMs }] of pauses.entries()) {
+    const ms = suspendedMs - (pauses[index - 1]?.suspendedMs ?? 0);
+    if (ms > longest.ms) longest = { at, ms };
+  }
+  return longest.at - 1;
+}

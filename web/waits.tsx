@@ -1,0 +1,57 @@
+import { reasonText } from '../core/reasons.ts';
+import { addressOf, linkTo, page, RANGES } from './address.ts';
+import type { Wait } from './model/chart.ts';
+import { chart, chosen, chosenCell, span } from './model/model.ts';
+import type { CellView } from './model/view.ts';
+import { momentText } from './moments.ts';
+import { nameOf, STEP_WORDS, timeText } from './words.ts';
+
+/** Reasons which say that GPUs were there, and so explain no wait. */
+const AT_ONCE: readonly string[] = ['immediate', 'executor-reused', 'prewarmed', 'needed-gpus'];
+
+/** The longest waits in the chart's time range. Each leads to its moment, notebook and cell. */
+export function Waits({ seesAll }: { seesAll: boolean }) {
+  const { waits, isLoading } = chart.value ?? { waits: [], isLoading: true };
+  return (
+    <section class="waits" aria-labelledby="waits">
+      <h2 id="waits">{seesAll ? 'Longest waits' : 'Your longest waits'}</h2>
+      <p class="help">Delays and suspensions, in the time range of the chart.</p>
+      {waits.length === 0 && (
+        <p class="empty">{isLoading ? 'Loading …' : 'No cell waited for a second or more.'}</p>
+      )}
+      <ol>
+        {waits.map((wait) => (
+          <Row key={`${wait.id} ${wait.cell.submittedAt} ${wait.cell.cell}`} {...wait} />
+        ))}
+      </ol>
+    </section>
+  );
+}
+
+function Row(wait: Wait) {
+  const { id, user, cell, waitedMs, at } = wait;
+  const name = nameOf(wait);
+  const range = RANGES.find(({ ms }) => ms === span.value)?.key;
+  const href = addressOf({ page: page.value, at, range, notebook: id, cell: cell.cell });
+  const isChosen = chosen.value === id && chosenCell.value === cell.cell;
+  return (
+    <li class={isChosen ? 'marked' : ''}>
+      <b>{timeText(waitedMs)}</b>
+      <span>
+        <a {...linkTo(href)}>
+          {user === '' || name.startsWith(user) ? name : `${user}: ${name}`}, cell {cell.cell}
+        </a>
+        <small>{whyText(cell)}</small>
+        <small>
+          {cell.status === 'waiting' ? 'still waiting at' : 'until'} {momentText(at)}
+        </small>
+      </span>
+    </li>
+  );
+}
+
+function whyText({ reason, steps }: CellView): string {
+  if (!AT_ONCE.includes(reason)) return reasonText(reason);
+  const waits = steps.filter(({ step }) => ['wait', 'prepare'].includes(STEP_WORDS[step][0]));
+  return STEP_WORDS[waits.toSorted((a, b) => b.ms - a.ms)[0]!.step][1];
+}
