@@ -129,6 +129,8 @@ export interface Application {
     add(widget: Widget, area: 'right' | 'top', options?: { rank: number }): void;
     activateById(id: string): void;
   };
+  /** The innermost node under the last right-click for which `test` holds. */
+  contextMenuHitTest(test: (node: HTMLElement) => boolean): HTMLElement | undefined;
   readonly contextMenu: {
     addItem(item: { command: string; selector: string; rank: number }): void;
   };

@@ -1,6 +1,6 @@
 import { ask, CHANGE_MS } from './ask.ts';
 import { dialog } from './dialog.ts';
-import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
+import type { Application, CodeCell, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
 
 /**
  * This file implements the JupyterLab commands "Restore variables to before this cell" and
@@ -8,6 +8,7 @@ import type { Application, Kernel, Lab, NotebookPanel } from './jupyterlab.ts';
  */
 
 const RESTORE = 'notebookos:restore-variables';
+const MAX_NAME_CHARS = 60;
 const BUSY = 'Restoring waits for the running and queued cells, and undoes their changes too.';
 
 /**
@@ -25,22 +26,34 @@ export function addRestoreCommand(
     isVisible: () => kernelOf(shell.currentWidget) !== undefined,
     execute: () => {
       const panel = shell.currentWidget!;
-      return undo(lab, kernelOf(panel)!, `--before ${panel.content.activeCell.model.id}`);
+      // A right-click in a cell's editor does not select the cell.
+      const clicked = app.contextMenuHitTest((node) => node.classList.contains('jp-CodeCell'));
+      const cell = panel.content.widgets.find(({ node }) => node === clicked);
+      if (cell === undefined)
+        return dialog(lab, 'Variables not restored', 'Right-click the cell again.');
+      return undo(lab, kernelOf(panel)!, `--before ${cell.model.id}`, `Before ${nameOf(cell)}\n\n`);
     },
   });
   contextMenu.addItem({ command: RESTORE, selector: '.jp-Notebook .jp-CodeCell', rank: 11 });
 }
 
-/** Runs `%undo TARGET`, and shows the result in a dialog. */
-export async function undo(lab: Lab, kernel: Kernel, target: string): Promise<void> {
-  if (
-    kernel.status !== 'busy' ||
-    (await dialog(lab, 'A cell is running', BUSY, 'Restore afterwards'))
-  )
-    await restore(lab, kernel, `%undo ${target}`);
+/** A cell's execution count and first line, such as `cell [2]: x.clear()`. */
+function nameOf({ model }: CodeCell): string {
+  const code = model.sharedModel.getSource().trim();
+  const start = code.split('\n')[0]!.slice(0, MAX_NAME_CHARS);
+  return `cell [${model.executionCount ?? ' '}]: ${start}${start === code ? '' : ' …'}`;
 }
 
-async function restore(lab: Lab, kernel: Kernel, code: string): Promise<void> {
+/** Runs `%undo TARGET`, and shows the result in a dialog. Each dialog begins with `lead`. */
+export async function undo(lab: Lab, kernel: Kernel, target: string, lead = ''): Promise<void> {
+  if (
+    kernel.status !== 'busy' ||
+    (await dialog(lab, 'A cell is running', lead + BUSY, 'Restore afterwards'))
+  )
+    await restore(lab, kernel, `%undo ${target}`, lead);
+}
+
+async function restore(lab: Lab, kernel: Kernel, code: string, lead: string): Promise<void> {
   const future = kernel.requestExecute({ code, stop_on_error: false });
   let printed = '';
   future.onIOPub = ({ content }) => {
@@ -49,10 +62,10 @@ async function restore(lab: Lab, kernel: Kernel, code: string): Promise<void> {
   const { content } = await future.done;
   const { status, evalue = 'An earlier cell failed.' } = content;
   const needsForce = content.nbos_needs_force;
-  if (status === 'ok') await dialog(lab, 'Variables restored', printed);
-  else if (!needsForce) await dialog(lab, 'Variables not restored', evalue);
-  else if (await dialog(lab, 'Restore anyway?', needsForce, 'Restore'))
-    await restore(lab, kernel, `${code} --force`);
+  if (status === 'ok') await dialog(lab, 'Variables restored', lead + printed);
+  else if (!needsForce) await dialog(lab, 'Variables not restored', lead + evalue);
+  else if (await dialog(lab, 'Restore anyway?', lead + needsForce, 'Restore'))
+    await restore(lab, kernel, `${code} --force`, lead);
 }
 
 /** Saves and copies the notebook, forks its kernel for the copy, and opens the copy. */

@@ -363,8 +363,11 @@ testWithPart(
     await run(1);
     await cell(1).getByText('cleared 0').waitFor(WAIT);
     await page.locator('.jp-Notebook-ExecutionIndicator[data-status=idle]:visible').waitFor(WAIT);
-    await cell(1).locator('.jp-InputPrompt').click({ button: 'right' });
+    // A right-click in the editor leaves the other cell selected.
+    await cell(0).locator('.jp-InputPrompt').click();
+    await cell(1).locator('.cm-content').click({ button: 'right' });
     await page.getByText('Restore variables to before this cell').click();
+    await page.locator('.jp-Dialog').getByText('Before cell [2]: rows.clear()').waitFor(WAIT);
     await page.locator('.jp-Dialog').getByText('Restored: rows.').waitFor(WAIT);
     await picture('restored');
     await page.locator('.jp-Dialog .jp-mod-accept').click();
