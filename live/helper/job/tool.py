@@ -28,7 +28,8 @@ EXPLAINED = 3
 # With less free disk space, Git could leave a course's files half written.
 MIN_FREE_BYTES = 10 << 20
 FAILURES = {
-    'nbconvert': 'This notebook could not be converted. Save it, and try again.',
+    'nbconvert': 'This notebook could not be converted. Send the details below to your '
+                 'administrator, who can check the notebook and the package nbconvert.',
     'nbgitpuller': 'The course could not be copied into your folder. Check that you have '
                    'disk space for it and try again, or send the details below to your instructor.',
 }

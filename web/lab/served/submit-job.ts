@@ -4,6 +4,9 @@ import type { Application, Lab } from '../jupyterlab.ts';
 
 const PROGRAMS: Readonly<Record<string, string>> = { py: 'python', sh: 'bash' };
 
+const GPUS_LABEL =
+  'How many GPUs does the job need for itself? Leave this empty to share a GPU as a cell does, or enter 0 for none.';
+
 interface Offered {
   default: string;
   kernelspecs: Record<
@@ -25,8 +28,8 @@ export async function submit(lab: Lab, app: Application, base: string, path: str
   const output = `${stem}-job-${new Date().toLocaleString('sv').replaceAll(/\D/g, '')}.ipynb`;
   const { value } = await lab.InputDialog.getText({
     title: `Run ${name} as a job`,
-    label: `Whole GPUs${program ? '' : ` (the outputs go to ${output})`}`,
-    placeholder: 'empty: as for a cell, which may share a GPU',
+    label: `${program ? '' : `The outputs go to ${output}. `}${GPUS_LABEL}`,
+    placeholder: 'Number of GPUs (optional)',
     pattern: ' *[0-9]*[.]?[0-9]* *',
     okLabel: 'Run',
   });
