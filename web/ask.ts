@@ -3,6 +3,17 @@ import { NbosError } from '../core/errors.ts';
 /** Request timeout. An action may have to wait for a process to start on another host. */
 const LIMIT_MS = 130_000;
 
+/** The gateway has answered with an error. */
+export class Refused extends NbosError {
+  /** the gateway's error code, or '' */
+  readonly refusal: string;
+
+  constructor(message: string, refusal: string) {
+    super('request-refused', message);
+    this.refusal = refusal;
+  }
+}
+
 /**
  * Sends a request to the gateway. It is authenticated by the page's cookie, which the gateway
  * accepts only from its own pages.
@@ -23,11 +34,18 @@ export async function ask<T>(path: string, method = 'GET', body?: unknown): Prom
     throw new NbosError('gateway-unreachable', 'The gateway is not responding.');
   const answer = (text.startsWith('{') || text.startsWith('[') ? JSON.parse(text) : undefined) as T;
   if (response.ok) return answer;
-  const { message = `error ${response.status}`, hint = '' } = Object(answer) as Refused;
-  throw new NbosError('request-refused', `${message}${hint === '' ? '' : `. ${hint}`}`);
+  const {
+    message = `error ${response.status}`,
+    reason,
+    hint = reason ?? '',
+    code = '',
+  } = Object(answer) as RefusalBody;
+  throw new Refused(`${message}${hint === '' ? '' : `. ${hint}`}`, code);
 }
 
-interface Refused {
+interface RefusalBody {
+  code?: string;
+  reason?: string | null;
   message?: string;
   hint?: string;
 }

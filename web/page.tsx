@@ -2,8 +2,11 @@ import { render } from 'preact';
 import type { JobStatus } from '../live/api/job-types.ts';
 import { Question } from './actions.tsx';
 import { Activity } from './activity.tsx';
-import { followAddress, page } from './address.ts';
+import { addressOf, followAddress, linkTo, type PageName, page } from './address.ts';
+import { Hosts } from './admin/hosts.tsx';
+import { People } from './admin/people.tsx';
 import { Cluster } from './cluster.tsx';
+import { PendingQuestion } from './dialog.tsx';
 import { follow, status, trouble } from './follow.ts';
 import { Health } from './health.tsx';
 import { Home, labUrl } from './home.tsx';
@@ -37,6 +40,9 @@ export function Page() {
   const open = notebooks.find(({ id }) => id === chosen.value);
   const hasHome = hasLab && told?.user?.admin === false;
   const isHome = hasHome && page.value !== 'dashboard';
+  const isAdmin = told?.user?.admin === true;
+  const shown = (isAdmin && page.value) || 'dashboard';
+  const isDashboard = !isHome && shown === 'dashboard';
   const switchPage = (): void => {
     moment.value = undefined;
     page.value = isHome ? 'dashboard' : undefined;
@@ -49,6 +55,7 @@ export function Page() {
     <>
       <header>
         <h1>NotebookOS</h1>
+        {isAdmin && <Tabs shown={shown} />}
         {hasLab && (
           <a class="open-lab" href={labUrl()}>
             Open JupyterLab
@@ -59,13 +66,13 @@ export function Page() {
             {isHome ? 'Show the dashboard' : 'Show my work'}
           </button>
         )}
-        {now !== undefined && !isHome && (
+        {now !== undefined && isDashboard && (
           <span>
             {run.value === undefined ? 'Policy ' : `${run.value.name} under `}
             <b>{now.policy}</b>
           </span>
         )}
-        {!isHome && <span class="help">who is on the GPUs, and who waits</span>}
+        {isDashboard && !isAdmin && <span class="help">who is on the GPUs, and who waits</span>}
         <span class="help who">
           {told?.user !== undefined &&
             `${told.user.id}${told.user.admin ? ' (sees all notebooks)' : ''}`}{' '}
@@ -80,8 +87,8 @@ export function Page() {
       <p role="status" class={wrong === '' ? 'hidden' : 'trouble'}>
         {wrong}
       </p>
-      {!isHome && <TimeBar />}
-      {simulated.length > 0 && (
+      {isDashboard && <TimeBar />}
+      {simulated.length > 0 && shown !== 'people' && (
         <p class="recorded">
           The GPUs of {simulated.map(({ id }) => id).join(', ')} are simulated: cells take turns on
           them, but no real GPU is reserved.
@@ -94,6 +101,10 @@ export function Page() {
       )}
       {now === undefined && told === undefined ? (
         <p class="help">Loading …</p>
+      ) : told !== undefined && shown === 'people' ? (
+        <People status={told} />
+      ) : told !== undefined && shown === 'hosts' ? (
+        <Hosts status={told} />
       ) : isHome ? (
         <Home status={told} hosts={hosts} usage={usage} notebooks={notebooks} />
       ) : (
@@ -136,8 +147,31 @@ export function Page() {
           <Workloads />
         </main>
       )}
+      <PendingQuestion />
       <Question hosts={hosts.filter(({ state }) => state === 'up').map(({ id }) => id)} />
     </>
+  );
+}
+
+const TITLES: Readonly<Record<PageName, string>> = {
+  dashboard: 'Dashboard',
+  people: 'People',
+  hosts: 'Hosts',
+};
+
+function Tabs({ shown }: { shown: PageName }) {
+  return (
+    <nav aria-label="Pages">
+      {Object.entries(TITLES).map(([name, title]) => (
+        <a
+          key={name}
+          aria-current={name === shown ? 'page' : undefined}
+          {...linkTo(addressOf({ page: name === 'dashboard' ? undefined : name }))}
+        >
+          {title}
+        </a>
+      ))}
+    </nav>
   );
 }
 

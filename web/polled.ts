@@ -14,7 +14,7 @@ export function usePolled<T>(path: string, isShown = () => true): [T | undefined
       if (!document.hidden && isShown())
         setTrouble(
           await ask<T>(path)
-            .then(setAnswer)
+            .then((now) => isOver || setAnswer(now))
             .then(
               () => '',
               ({ message }: Error) => message,

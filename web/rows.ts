@@ -14,6 +14,7 @@ export interface HostRow {
   readonly note: string;
   readonly gpus: readonly NamedGpu[];
   readonly gpuModels?: HostStatus['gpuModels'];
+  readonly startCommand?: string | undefined;
   /** ids of the notebooks that have a replica on this host */
   readonly replicas: readonly string[];
 }
@@ -101,6 +102,7 @@ function liveHost(host: HostStatus, seen: HostView | undefined, isLoading: boole
     note,
     gpus,
     ...(gpuModels && { gpuModels }),
+    ...(host.startCommand && { startCommand: host.startCommand }),
     replicas: seen?.replicas ?? [],
     state: stateOf(host, seen, isLoading),
   };
@@ -260,6 +262,14 @@ export interface Fault {
   readonly advice: string;
 }
 
+function startAdvice(hosts: readonly HostRow[]): string {
+  const [first, ...others] = hosts.filter(({ startCommand }) => startCommand !== undefined);
+  if (first === undefined)
+    return 'An administrator must check each machine, and start its "nbos agent" again.';
+  const more = others.length === 0 ? '' : ' The page “Hosts” has the commands for the others.';
+  return `If the machine of ${first.id} is on, run "${first.startCommand}" there.${more}`;
+}
+
 /**
  * Lists problems for the health summary: missing hosts, kernels without quorum, unsaved variables.
  */
@@ -269,8 +279,7 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
   if (lost.length > 0)
     faults.push({
       what: lost.length === 1 ? `Host ${lost[0]} is down.` : `Hosts ${lost.join(', ')} are down.`,
-      advice:
-        'Kernels fail over to their standbys, if any. Check that each host and its agent are running.',
+      advice: `Kernels fail over to their standbys, if any. ${startAdvice(hosts)}`,
     });
   else if (
     hosts.every(({ state }) => state === 'unused' || state === 'coming' || state === 'draining')

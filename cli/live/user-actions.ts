@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import type { MonthlyUsage, QuotaChange, Used, UserUsage } from '../../live/api/admin-types.ts';
+import { usageCsv } from '../../live/api/people.ts';
 import { isShown, QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
-import { escapeCsv } from '../../traces/files/csv.ts';
 import { shortNumber, textTable } from '../../traces/files/text-table.ts';
 import { type Arguments, demandedText, isSet, printResult, textOf } from '../arguments.ts';
 import { connect } from './inspect/inspect-actions.ts';
@@ -38,17 +38,6 @@ export async function showUsage(given: Arguments): Promise<void> {
     Object.fromEntries(dates.map((name) => [name, textOf(given, name)])),
   );
   printResult(given, isSet(given, 'csv') ? usageCsv(rows) : usageText(rows), rows);
-}
-
-/**
- * Formats usage as CSV. User names cannot begin with a character that starts a spreadsheet formula,
- * so formulas need no escaping.
- */
-function usageCsv(rows: readonly MonthlyUsage[]): string {
-  const lines = rows.map(
-    ({ month, user, gpuHours }) => `${month},${escapeCsv(user)},${gpuHours.toFixed(6)}`,
-  );
-  return ['month,user,gpu_hours', ...lines].join('\n');
 }
 
 function usageText(rows: readonly MonthlyUsage[]): string {

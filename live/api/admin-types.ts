@@ -89,6 +89,8 @@ export interface HostStatus {
   rental?: { state: 'starting' | 'running' | 'releasing'; since: string };
   /** why the host is not in use, or '' */
   note: string;
+  /** for administrators, while the host is down: the command that starts its agent there */
+  startCommand?: string;
   /** why this host cannot keep kernels from using GPUs not assigned to them; omitted if it can */
   unguardedGpus?: string;
   /** how the host does not fit the site's other hosts; only for administrators */

@@ -64,6 +64,7 @@ export interface AdminOptions {
   journal: () => AsyncIterable<JournalLine>;
   parts: Parts;
   disks?: Disks;
+  startCommandOf?: ((host: string) => string | undefined) | undefined;
   problems?: () => NonNullable<SystemStatus['problems']>;
   jobLogBytes?: (user: string) => number;
   waitingJobs?: (user: User) => number;
@@ -117,7 +118,8 @@ export class Admin {
     const hosts = controlPlane.hosts
       .all()
       .filter(({ isRemoved, isRevoked }) => !(isRemoved && isRevoked))
-      .map((host) => hostStatus(controlPlane, host, user.admin));
+      .map((host) => hostStatus(controlPlane, host, user.admin))
+      .map((host) => (user.admin ? this.#withStartCommand(host) : host));
     const problems = [
       ...((user.admin && this.#options.problems?.()) || []),
       ...hosts.flatMap(driverProblem),
@@ -147,6 +149,12 @@ export class Admin {
       ...(waitingJobs > 0 && { waitingJobs }),
       kernels: kernels.map((kernel) => this.#kernel(kernel)),
     };
+  }
+
+  #withStartCommand(host: HostStatus): HostStatus {
+    const isMissing = host.state === 'down' && !host.isRetired && host.rental === undefined;
+    const startCommand = isMissing ? this.#options.startCommandOf?.(host.id) : undefined;
+    return startCommand === undefined ? host : { ...host, startCommand };
   }
 
   #kernel(kernel: LiveKernel): KernelStatus {

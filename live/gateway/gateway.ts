@@ -91,6 +91,8 @@ export interface GatewayOptions {
   onJoined?: (host: string, store: string | undefined) => void;
   /** Called when the operator has revoked a host's key. */
   onRevoked?: (host: string) => void;
+  /** Returns the command that starts the agent of a host, on that host's machine. */
+  startCommandOf?: (host: string) => string | undefined;
   /** leader election between two gateways; undefined for a single gateway */
   leadership?: Leadership | undefined;
   /** scale between `config.minHosts` and the number of hosts; if omitted, all hosts are used */
@@ -320,6 +322,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     journal: () => recording.journal.lines(),
     parts: recording.journal.parts,
     disks,
+    startCommandOf: options.startCommandOf,
     problems: problemsReader(data),
     jobLogBytes: (id) =>
       jobs!.list({ id, admin: false }).reduce((sum, { output }) => sum + output.bytes, 0),

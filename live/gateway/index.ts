@@ -26,6 +26,8 @@ export { GATEWAY_LIMITS } from './limits.ts';
 export { OPENID_SETTINGS, type OpenIdSettings } from './openid/provider.ts';
 export { Parts, partName, partsIn } from './record/parts.ts';
 export { stateFile } from './state-file.ts';
+export { checkedName, namesInTable } from './users/class-list.ts';
+export { readClassTable, UnclearColumn } from './users/class-table.ts';
 export { isIn, SHARED_FOLDER, type WorkspaceSettings } from './users/folders.ts';
 export { checkName, foldedName } from './users/names.ts';
 export { pathSecret, usersIn } from './users/users.ts';

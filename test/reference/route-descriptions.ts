@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import * as admin from '../../live/gateway/api/admin-routes.ts';
+import { CLASS_LIST } from '../../live/gateway/api/class-list-route.ts';
 import * as kernels from '../../live/gateway/api/kernel-routes.ts';
 import { SECRET } from '../../live/gateway/api/secret-routes.ts';
 import * as sessions from '../../live/gateway/api/sessions.ts';
@@ -212,6 +213,10 @@ const KERNELS: Descriptions = {
 };
 
 const USERS: Descriptions = {
+  'POST /nbos/class-list': {
+    summary: 'Read the user names of a class list, without adding them',
+    body: CLASS_LIST,
+  },
   'GET /nbos/tokens': { summary: 'List tokens', returns: 'TokenRecord[]' },
   'POST /nbos/tokens': {
     summary: 'Create a token',

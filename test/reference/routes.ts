@@ -40,6 +40,7 @@ export function registeredRoutes(): Map<string, Access> {
     workloads: unused,
     version: '',
     streams: new Streams(unused, HTTP_LIMITS),
+    dropBrowsers: unused,
     dropUser: unused,
     checkHost: false,
     whenReady: unused,

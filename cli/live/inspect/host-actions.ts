@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../../../live/api/admin-types.ts';
+import { majorityObstacle } from '../../../live/api/stop-obstacles.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
 import {
   type Arguments,
@@ -11,7 +12,7 @@ import {
   printResult,
   textOf,
 } from '../../arguments.ts';
-import { majorityObstacle, refuseKnownLoss, untilSafeToStop } from './drain-wait.ts';
+import { refuseKnownLoss, untilSafeToStop } from './drain-wait.ts';
 import { connect } from './inspect-actions.ts';
 import { hostsText } from './status-text.ts';
 

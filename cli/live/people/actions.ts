@@ -1,5 +1,12 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { TokenRecord } from '../../../live/api/admin-types.ts';
+import {
+  isWorkingLink,
+  LINK_LABEL,
+  lastDayOf,
+  linksCsv,
+  signInLinkOf,
+  siteUrlOf,
+} from '../../../live/api/people.ts';
 import { SYSTEM_DIRECTORY } from '../../../live/grants/directory.ts';
 import { type Arguments, isSet, numberOf, printNote, printResult } from '../../arguments.ts';
 import { warnOfSilentHosts } from '../inspect/change-actions.ts';
@@ -8,9 +15,6 @@ import { CHECKSUMS } from '../install/layout.ts';
 import { Machine } from '../install/machine.ts';
 import { namesOf } from './list.ts';
 
-/** The label of the token in a sign-in link. */
-const LINK = 'link';
-
 /** `nbos users add`. Skips users who have a link, so that a longer list can be given again. */
 export async function addPeople(given: Arguments): Promise<void> {
   const names = await namesOf(given);
@@ -18,27 +22,22 @@ export async function addPeople(given: Arguments): Promise<void> {
   if (createsAccounts && process.getuid?.() !== 0)
     throw new NbosError('usage', '--create-accounts needs root', 'Run it with sudo on the server.');
   const client = connect();
-  const links = (await client.tokens()).filter(
-    ({ label, endsAt = '' }) => label === LINK && Date.parse(endsAt) > Date.now(),
-  );
+  const links = (await client.tokens()).filter(isWorkingLink);
   const known = names.filter((name) => links.some((link) => link.name === name));
   if (known.length > 0) printNote(given, `these users keep their links: ${known.join(', ')}`);
-  const { settings } = await client.settings();
-  const url = String(settings.find(({ flag }) => flag === '--url')?.value || client.url);
+  const url = siteUrlOf(await client.settings(), client.url);
   const added = await forEach(
     names.filter((name) => !known.includes(name)),
     async (name) => {
       if (createsAccounts) await createAccount(given, name);
-      const record = await client.addToken(name, false, numberOf(given, 'days'), LINK);
-      const link = `${url.replace(/\/$/, '')}/?token=${record.token}`;
-      return { name: record.name, link, until: lastDayOf(record) };
+      const record = await client.addToken(name, false, numberOf(given, 'days'), LINK_LABEL);
+      return signInLinkOf(record, url);
     },
   );
   if (added.length > 0)
     printNote(given, 'the links are shown only now; send each to its owner alone:');
-  const rows = added.map(({ name, link, until }) => `${name},${link},${until}`);
   // Even --quiet prints the links, which cannot be shown again.
-  printResult({ ...given, quiet: false }, ['name,link,until', ...rows].join('\n'), added);
+  printResult({ ...given, quiet: false }, linksCsv(added), added);
 }
 
 /** `nbos users renew` */
@@ -47,7 +46,7 @@ export async function renewPeople(given: Arguments): Promise<void> {
   const client = connect();
   const renewed = await forEach(names, async (name) => ({
     name,
-    until: lastDayOf(await client.renewToken(name, LINK, numberOf(given, 'days')!)),
+    until: lastDayOf(await client.renewToken(name, LINK_LABEL, numberOf(given, 'days')!)),
   }));
   const lines = renewed.map(({ name, until }) => `${name}: the link works until ${until}`);
   printResult(given, lines.join('\n'), renewed);
@@ -93,8 +92,4 @@ async function createAccount(given: Arguments, name: string): Promise<void> {
   const lenient = /^\d+$/.test(name) ? ['--badname'] : [];
   machine.run(['useradd', '--create-home', '--shell', '/bin/bash', ...lenient, name]);
   machine.run(['chmod', '700', (await SYSTEM_DIRECTORY.user(name))!.home]);
-}
-
-function lastDayOf({ endsAt = '' }: TokenRecord): string {
-  return endsAt.split('T')[0]!;
 }

@@ -1,3 +1,4 @@
+import { SEMESTER_DAYS } from '../../../live/api/people.ts';
 import {
   type Arguments,
   addCommand,
@@ -8,7 +9,6 @@ import {
   word,
 } from '../../arguments.ts';
 
-const SEMESTER_DAYS = 183;
 const NAMES: OptionTable = { names: { type: 'string', array: true, describe: 'names of users' } };
 const FROM = {
   from: word('file with one name on each line, or CSV with a column "username"'),

@@ -65,6 +65,7 @@ import type { Settings } from '../settings/settings.ts';
 import { ALL_OPTIONS, readSite, type Site } from '../settings/site-file.ts';
 import { effectiveSettings } from '../site/effective.ts';
 import { gatewayStart, outsideFiles } from '../site/remembered.ts';
+import { startCommandOf } from './agent-command.ts';
 import { followFiles, startCertificateWatcher } from './changed-files.ts';
 import { thisProgram } from './children.ts';
 import { lockData } from './data-lock.ts';
@@ -190,6 +191,7 @@ export async function runGateway(
         cluster = withHost(cluster, id, store, log);
         if (isWritten && cluster !== before) rewrite(() => write(cluster), log);
       },
+      startCommandOf: (id) => startCommandOf(id, data, described),
       onRevoked: (id) => {
         cluster = withoutJoinedHost(cluster, id);
         if (isWritten) rewrite(() => write(cluster), log);

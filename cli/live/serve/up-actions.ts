@@ -21,6 +21,7 @@ import { type LoadPolicy, liveConfig } from '../options/system-options.ts';
 import { commandLineOf, settingsOf } from '../settings/flags.ts';
 import { isOwnHost } from '../settings/site-file.ts';
 import { gatewayStart } from '../site/remembered.ts';
+import { ownAgentCommand } from './agent-command.ts';
 import { type Child, endWithParent, startChild } from './children.ts';
 import { closeAgents } from './close-agents.ts';
 import { startDoctorRounds } from './doctor-rounds.ts';
@@ -212,10 +213,10 @@ function notifyReady(given: Arguments, url: string, text: string): void {
 function notifyExit(given: Arguments, { name, pid, ended }: Child, data: string): void {
   const host = /^host (.*)$/.exec(name)?.[1];
   const again =
-    host === undefined ? `nbos gateway --data ${data}` : `nbos agent --host ${host} --data ${data}`;
+    host === undefined ? `npx nbos gateway --data ${data}` : ownAgentCommand(host, data);
   void ended.then((how) => {
     if (interruption.signal.aborted) return;
-    printNote(given, `${name} (pid ${pid}) has ended: ${how}. To start it again: npx ${again}`);
+    printNote(given, `${name} (pid ${pid}) has ended: ${how}. To start it again: ${again}`);
   });
 }
 

@@ -92,6 +92,8 @@ export interface AppParts extends ContentsParts {
   streams: Streams;
   /** closes the connections of a user whose token was revoked */
   dropUser: (user: string) => void;
+  /** closes the connections of a user's browsers */
+  dropBrowsers: (user: string) => void;
   /** URL prefix of the gateway; '' or omitted for none */
   basePath?: string;
   /** accept only loopback names in the Host header */

@@ -135,11 +135,15 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const channels = new Channels({ ...shared, publicUrl, labSockets });
   const streams = new Streams(() => admin.parts, limits);
   const files = options.files ?? new UserFiles(options.workspace, (name) => users.has(name));
-  const dropUser = (user: string, why?: string): void => {
-    channels.connections.dropUser(user, why);
+  const dropBrowsers = (user: string): void => {
+    channels.connections.dropBrowsers(user);
     streams.drop(user);
     labSockets?.dropUser(user);
     apps.dropUser(user);
+  };
+  const dropUser = (user: string, why?: string): void => {
+    channels.connections.dropUser(user, why);
+    dropBrowsers(user);
   };
   const app = httpApp({
     ...options,
@@ -151,6 +155,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
     apps,
     signIn: settings && new SignIn({ settings, users, accounts, admission, limits }),
     dropUser,
+    dropBrowsers,
   });
   const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false });
   const server = newServer(options, limits, (request, response) => {

@@ -12,6 +12,7 @@ import {
   removeUser,
 } from '../users/departures.ts';
 import { isVouched } from '../users/users.ts';
+import { classListRoute } from './class-list-route.ts';
 
 const TOKEN = z.strictObject({
   name: z.string(),
@@ -37,7 +38,8 @@ interface TokenParts extends Omit<DepartureParts, 'whenKernelsKnown'> {
   accounts?: Accounts | undefined;
   limits: HttpLimits;
   admission: Admission;
-  apps: { dropUser(user: string): void };
+  /** Ends the connections that a user's browsers have opened with a cookie. */
+  dropBrowsers: (user: string) => void;
 }
 
 /** @throws Refusal 503, which says that the kernels of a user without access may still run */
@@ -58,6 +60,7 @@ export function tokenRoutes(given: TokenParts): Route[] {
   const schema = tokenRequest(limits);
   const userIn = (context: ApiContext): string => users.nameFor(context.req.param('name') ?? '');
   return [
+    classListRoute(limits),
     {
       method: 'GET',
       path: '/nbos/tokens',
@@ -114,8 +117,8 @@ export function tokenRoutes(given: TokenParts): Route[] {
       handle: async (context) => {
         const [{ id }, label] = [context.get('user'), context.get('label')];
         if (isVouched({ label })) await users.signOut(id, label).then(() => dropUser(id));
-        parts.apps.dropUser(id);
-        context.header('set-cookie', admission.noCookie(context.env.incoming));
+        context.header('set-cookie', admission.signOut(context.env.incoming));
+        parts.dropBrowsers(id);
         return context.redirect('/', 303);
       },
     },

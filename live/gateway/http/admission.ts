@@ -13,6 +13,8 @@ import { withoutSecret } from './secret-path.ts';
 const SCHEME = /^(?:token|bearer)\s+(\S+)\s*$/i;
 /** Begins the secret of a path that is a dashboard's key, and not a token's. */
 const KEY_PREFIX = 'page-';
+/** A browser's other tabs reconnect at once, and may not yet have lost the cookie by then. */
+const SIGNED_OUT_MS = 10_000;
 
 export interface AdmissionOptions {
   users: Users;
@@ -37,6 +39,8 @@ export interface AdmissionOptions {
 export interface Admitted extends Pass {
   /** the secret was in the URL, which browsers store and show */
   isInAddress: boolean;
+  /** the secret was a browser's login cookie */
+  isCookie?: true;
   /** set if the user is an administrator only in requests that have this key; see `#inBrowser` */
   dashboardKey?: string;
 }
@@ -45,6 +49,8 @@ export interface Admitted extends Pass {
 export class Admission {
   readonly #options: AdmissionOptions;
   readonly #guesses: Guesses;
+  /** cookies that were just signed out */
+  readonly #signedOut = new Set<string>();
 
   constructor(options: AdmissionOptions) {
     this.#options = options;
@@ -73,7 +79,8 @@ export class Admission {
       // While throttled, refuse even a correct guessable token, so that guessing reveals nothing.
       else if (waitS === 0 || !pass.isGuessable) {
         await this.#options.accounts?.refuseDisabled(pass.user.id);
-        return { ...(isCookie ? this.#inBrowser(pass, request, url) : pass), isInAddress };
+        if (!isCookie) return { ...pass, isInAddress };
+        return { ...this.#inBrowser(pass, request, url), isInAddress, isCookie: true };
       }
     }
     this.#options.metrics.refused.inc({ why: 'token' });
@@ -160,13 +167,20 @@ export class Admission {
       'encrypted' in request.socket ||
       (behindProxy && publicUrl?.startsWith('https:')) ||
       (behindProxy && request.headers['x-forwarded-proto'] === 'https');
-    const value = `${cookieName(request)}=${users.cookieFor(pass, limits.cookieMs)}`;
+    const cookie = users.cookieFor(pass, limits.cookieMs);
+    this.#signedOut.delete(cookie);
+    const value = `${cookieName(request)}=${cookie}`;
     // Other services below the same host name must not be sent the cookie.
     return `${value}; Path=${basePathOf(publicUrl) || '/'}; HttpOnly; SameSite=Lax${isTls ? '; Secure' : ''}`;
   }
 
-  /** The header that makes a browser forget its cookie. */
-  noCookie(request: IncomingMessage): string {
+  /** Refuses the request's cookie for a while. Returns the header that makes a browser forget it. */
+  signOut(request: IncomingMessage): string {
+    const cookie = this.#cookieOf(request) ?? '';
+    if (this.#options.users.withCookie(cookie) !== undefined && !this.#signedOut.has(cookie)) {
+      this.#signedOut.add(cookie);
+      setTimeout(() => this.#signedOut.delete(cookie), SIGNED_OUT_MS).unref();
+    }
     const path = basePathOf(this.#options.publicUrl) || '/';
     return `${cookieName(request)}=; Path=${path}; HttpOnly; SameSite=Lax; Max-Age=0`;
   }
@@ -188,7 +202,7 @@ export class Admission {
       yield { secret, find: withPath, isInAddress: true };
     const cookie = isOwnPage(request, publicUrl) ? this.#cookieOf(request) : undefined;
     const withCookie = (text: string): Pass | undefined => users.withCookie(text);
-    if (cookie !== undefined)
+    if (cookie !== undefined && !this.#signedOut.has(cookie))
       yield { secret: cookie, find: withCookie, isInAddress: false, isCookie: true };
   }
 

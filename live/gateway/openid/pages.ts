@@ -65,7 +65,7 @@ export function refusalPage(
 export function signOutPage(context: ApiContext, why = ''): Response | Promise<Response> {
   const content = html`<p role="alert">${why}</p>
     <form method="post" action="${context.get('basePath')}/nbos/sign-out">
-      <p>Your notebooks and jobs keep running. Close your other tabs of this site too.</p>
+      <p>Your notebooks and jobs keep running. Your other tabs of this site are disconnected.</p>
       <p><button>Sign out</button></p>
     </form>`;
   return page(context, why === '' ? 200 : 409, 'Sign out', content);

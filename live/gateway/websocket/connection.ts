@@ -4,6 +4,7 @@ import type { WebSocket } from 'ws';
 import { NbosError } from '../../../core/errors.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
 import { iterationBegins } from '../../wire/loop-iterations.ts';
+import type { Admitted } from '../http/admission.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics } from '../http/metrics.ts';
 import type { Share } from '../http/receiving.ts';
@@ -24,7 +25,7 @@ export interface ConnectionParts {
   socket: Duplex;
   /** charges the message being received to the user's limit on incoming bytes */
   share: Share;
-  pass: Pass;
+  pass: Pass & Pick<Admitted, 'isCookie'>;
   kernel: string;
   session: string;
   reconnects: boolean;
@@ -128,6 +129,11 @@ export class Connection implements KernelClient {
     this.#corked = true;
     this.#parts.socket.cork();
     process.nextTick(this.#uncork);
+  }
+
+  /** Whether a browser has opened the connection with its login cookie. */
+  get isOfBrowser(): boolean {
+    return this.#parts.pass.isCookie === true;
   }
 
   get isAway(): boolean {

@@ -61,6 +61,13 @@ export class Connections {
       if (connection.user.id === user) connection.drop('user', why);
   }
 
+  /** Ends the connections of a user's browsers. Those that are still signed in reconnect. */
+  dropBrowsers(user: string): void {
+    for (const connection of this.#open)
+      if (connection.user.id === user && connection.isOfBrowser)
+        connection.drop('user', 'a browser of this user has signed out');
+  }
+
   /** Closes with 1012 (service restart), so that clients reconnect. */
   async closeAll(withinMs: number): Promise<void> {
     this.#timer.stop();

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import type { Logger } from 'pino';
 import { type WebSocket, WebSocketServer } from 'ws';
 import { V1_SUBPROTOCOL } from '../../jupyter/websocket-v1.ts';
-import type { Admission } from '../http/admission.ts';
+import type { Admission, Admitted } from '../http/admission.ts';
 import type { HttpLimits } from '../http/limits.ts';
 import type { HttpMetrics, Refused } from '../http/metrics.ts';
 import type { Receiving } from '../http/receiving.ts';
@@ -11,7 +11,6 @@ import { noSuchKernel, Refusal, refusalOf, unavailable, wrongHost } from '../htt
 import { hostAllowed, redacted, routingPath } from '../http/secret-path.ts';
 import type { KernelService } from '../kernels/service.ts';
 import type { LabSockets } from '../lab/sockets.ts';
-import type { Pass } from '../users/users.ts';
 import { Connection } from './connection.ts';
 import { Connections } from './connections.ts';
 import { framingFor } from './framing.ts';
@@ -38,7 +37,7 @@ export interface ChannelsParts {
 }
 
 interface AdmittedClient {
-  pass: Pass;
+  pass: Admitted;
   kernel: string;
   session: string;
   reconnects: boolean;

@@ -1,9 +1,6 @@
-import { createReadStream, statSync } from 'node:fs';
 import { parse } from 'csv-parse/sync';
 import { NbosError } from '../../../core/errors.ts';
-import { kindOf } from '../../../traces/files/input.ts';
 import { headersIn, type Separator, splitLine } from '../../../traces/tables/header.ts';
-import { decodeText, readText } from '../../../traces/tables/text.ts';
 
 /** Finds the column of user names in a class list, as a spreadsheet or a course system saves it. */
 
@@ -35,12 +32,19 @@ export interface ClassTable {
   rows: Row[];
 }
 
+/** The list does not show which column has the user names. The caller says how to choose one. */
+export class UnclearColumn extends NbosError {}
+
 /**
- * `wanted` is a heading, or a column's number from 1.
- * @throws NbosError usage, file-not-found, file-corrupt
+ * `chunks` is the file's text in UTF-8. `wanted` is a heading, or a column's number from 1.
+ * @throws UnclearColumn; NbosError usage, file-corrupt, and what `chunks` throws
  */
-export async function readClassTable(file: string, wanted?: string): Promise<ClassTable> {
-  const text = await wholeText(file);
+export async function readClassTable(
+  file: string,
+  chunks: AsyncIterable<Buffer>,
+  wanted?: string,
+): Promise<ClassTable> {
+  const text = await wholeText(file, chunks);
   const lines = text.split('\n');
   const starts = headersIn(text).filter(({ line }) => !/^#(?![,;\t])/.test(lines[line - 1]!));
   const heads = starts.map(({ line }) => lines[line - 1]!);
@@ -152,13 +156,10 @@ function rowsOf(file: string, lines: string[], delimiter: Separator, skipped: nu
   }
 }
 
-async function wholeText(file: string): Promise<string> {
+async function wholeText(file: string, source: AsyncIterable<Buffer>): Promise<string> {
   const chunks: Buffer[] = [];
   let bytes = 0;
-  // A pipe, such as /dev/stdin, can be read only once.
-  const isPipe =
-    statSync(file, { throwIfNoEntry: false })?.isFile() === false && kindOf(file) === 'file';
-  for await (const chunk of isPipe ? decodeText(file, createReadStream(file)) : readText(file)) {
+  for await (const chunk of source) {
     chunks.push(chunk);
     bytes += chunk.length;
     if (bytes > MAX_BYTES)
@@ -175,9 +176,5 @@ function unclear(file: string, why: string, rows: readonly string[][]): NbosErro
     const values = sample.map((fields) => JSON.stringify((fields[at] ?? '').slice(0, 30)));
     return `\n  column ${at + 1}: ${values.join(', ')}`;
   });
-  return new NbosError(
-    'usage',
-    `${file}: ${why}${columns.join('')}`,
-    'Give --column HEADING, or --column NUMBER for a list without headings. Nothing was changed.',
-  );
+  return new UnclearColumn('usage', `${file}: ${why}${columns.join('')}`);
 }

@@ -1,0 +1,222 @@
+import { signal } from '@preact/signals';
+import { useState } from 'preact/hooks';
+import { shellWord } from '../../core/config/shell-word.ts';
+import { NbosError } from '../../core/errors.ts';
+import { counted } from '../../core/text.ts';
+import type { TokenRecord } from '../../live/api/admin-types.ts';
+import { type ClassList, isWorkingLink, linksCsv, SEMESTER_DAYS } from '../../live/api/people.ts';
+import { Refused } from '../ask.ts';
+import { Copy } from '../copy.tsx';
+import { askFirst, Dialog } from '../dialog.tsx';
+import { DownloadCsv } from './download.tsx';
+import { addLink, newLinks, readClassList, releaseWithFiles, siteUrl } from './requests.ts';
+
+interface Failure {
+  readonly name: string;
+  readonly days: number;
+  readonly error: Error;
+}
+
+/** The people of the last list who were not added. */
+const failures = signal<readonly Failure[]>([]);
+
+// Closing the page loses the links.
+addEventListener('beforeunload', (event) => newLinks.peek().length > 0 && event.preventDefault());
+
+/** The field for how long a sign-in link works. */
+export function Days() {
+  return (
+    <label>
+      Days for which a link works
+      <input name="days" type="number" min={1} required defaultValue={SEMESTER_DAYS} />
+    </label>
+  );
+}
+
+interface AddProps {
+  tokens: readonly TokenRecord[];
+  onClose: () => void;
+}
+
+/** Adds typed names at once, and the names of a class list after it has shown them. */
+export function AddPeople({ tokens, onClose }: AddProps) {
+  const [file, setFile] = useState<File>();
+  const [list, setList] = useState<ClassList>();
+  const hasLink = (name: string): boolean =>
+    tokens.some((each) => each.name === name && isWorkingLink(each));
+  const submit = async (form: FormData): Promise<'stay' | undefined> => {
+    const typed = String(form.get('names'))
+      .split(/[\n,;]/)
+      .filter((name) => name.trim() !== '');
+    const read =
+      list ?? (await readClassList(typed, file, String(form.get('column') ?? '').trim()));
+    if (read.names.length === 0)
+      throw new NbosError('usage', 'Type a user name, or choose a class list that has some.');
+    if (list === undefined && (file !== undefined || read.names.some(hasLink))) {
+      setList(read);
+      return 'stay';
+    }
+    await addAll(
+      read.names.filter((name) => !hasLink(name)),
+      Number(form.get('days')),
+    );
+    return undefined;
+  };
+  const fresh = list?.names.filter((name) => !hasLink(name));
+  const known = list?.names.filter(hasLink) ?? [];
+  const first = file === undefined ? 'Add' : 'Read the list';
+  return (
+    <Dialog
+      title="Add people"
+      action={fresh === undefined ? first : `Add ${counted(fresh.length, 'user')}`}
+      isDisabled={fresh?.length === 0}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <div onInput={() => setList(undefined)}>
+        <label>
+          User names, one on each line
+          <textarea name="names" rows={3} autocapitalize="off" spellcheck={false} />
+        </label>
+        <label>
+          or a class list, saved as CSV
+          <input type="file" onChange={({ currentTarget }) => setFile(currentTarget.files?.[0])} />
+        </label>
+        {file !== undefined && (
+          <label>
+            Column
+            <input name="column" placeholder="found by its heading" />
+          </label>
+        )}
+      </div>
+      <Days />
+      <div role="status" class="preview">
+        {list?.notes.map((note) => (
+          <p key={note} class="help">
+            {note}
+          </p>
+        ))}
+        {fresh !== undefined && fresh.length > 0 && (
+          <p>
+            <b>New:</b> {fresh.join(', ')}
+          </p>
+        )}
+        {known.length > 0 && (
+          <p>
+            <b>These keep their links:</b> {known.join(', ')}
+          </p>
+        )}
+      </div>
+    </Dialog>
+  );
+}
+
+/** Goes on after a name that fails, as `nbos users add` does. */
+async function addAll(names: readonly string[], days: number): Promise<void> {
+  const url = await siteUrl();
+  failures.value = [];
+  for (const name of names)
+    await addLink(name, url, days).catch((error: Error) => {
+      failures.value = [...failures.value, { name, days, error }];
+    });
+}
+
+/** The new sign-in links, and the people who got none. */
+export function AddedPeople({ tokens }: Pick<AddProps, 'tokens'>) {
+  const links = newLinks.value;
+  const hide = (): void =>
+    askFirst({
+      title: 'Hide the links?',
+      warning: 'They keep working, but nobody can show them again. Send or download them first.',
+      action: 'Hide',
+      run: async () => (newLinks.value = []),
+    });
+  return (
+    <>
+      {failures.value.length > 0 && <NotAdded tokens={tokens} />}
+      {links.length > 0 && (
+        <section class="listing" aria-labelledby="links">
+          <div class="title">
+            <h2 id="links">New sign-in links</h2>
+            <Copy text={linksCsv(links)} title="Copy all" />
+            <DownloadCsv name="sign-in-links.csv" text={linksCsv(links)} />
+            <button type="button" onClick={hide}>
+              Hide
+            </button>
+          </div>
+          <p class="help" role="status">
+            The links are shown only now. Each works like a password, so send it to its owner alone.
+          </p>
+          <table>
+            <tbody>
+              {links.map(({ name, link }) => (
+                <tr key={name}>
+                  <td class="in-name">{name}</td>
+                  <td class="link">
+                    <input readOnly value={link} aria-label={`Sign-in link of ${name}`} />
+                  </td>
+                  <td class="buttons">
+                    <Copy text={link} label={`Copy the link of ${name}`} />
+                  </td>
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </section>
+      )}
+    </>
+  );
+}
+
+function codeOf({ error }: Failure): string {
+  return error instanceof Refused ? error.refusal : '';
+}
+
+function NotAdded({ tokens }: Pick<AddProps, 'tokens'>) {
+  const unknown = failures.value.filter((each) => codeOf(each) === 'account-refused');
+  const names = unknown.map(({ name }) => shellWord(name)).join(' ');
+  return (
+    <section aria-labelledby="not-added">
+      <div class="title">
+        <h2 id="not-added">Not added</h2>
+        <button type="button" onClick={() => (failures.value = [])}>
+          Dismiss
+        </button>
+      </div>
+      <div role="alert">
+        {failures.value.map((failure) => (
+          <p key={failure.name} class="refusal">
+            <b>{failure.name}:</b> {failure.error.message}{' '}
+            {codeOf(failure) === 'user-exists' &&
+              !tokens.some(({ name }) => name === failure.name) && (
+                <button type="button" onClick={() => readmit(failure)}>
+                  It is the same person
+                </button>
+              )}
+          </p>
+        ))}
+      </div>
+      {unknown.length > 0 && (
+        <p class="command">
+          Only root can create Unix accounts. To create them with their links, run this on the
+          server:
+          <code>sudo nbos users add --create-accounts {names}</code>
+        </p>
+      )}
+    </section>
+  );
+}
+
+function readmit(failure: Failure): void {
+  const { name, days } = failure;
+  askFirst({
+    title: `Add ${name} again?`,
+    warning: `Whoever gets the new link can read and change all files that ${name} has left.`,
+    action: 'Add again',
+    run: async () => {
+      await releaseWithFiles(name);
+      await addLink(name, await siteUrl(), days);
+      failures.value = failures.value.filter((each) => each !== failure);
+    },
+  });
+}

@@ -1,0 +1,157 @@
+import { useState } from 'preact/hooks';
+import { counted } from '../../core/text.ts';
+import type { SystemStatus, TokenRecord, Used, UserUsage } from '../../live/api/admin-types.ts';
+import { LINK_LABEL, lastDayOf } from '../../live/api/people.ts';
+import { isShown, QUOTA_KINDS, QUOTAS } from '../../live/api/quotas.ts';
+import { askFirst } from '../dialog.tsx';
+import { usePolled } from '../polled.ts';
+import { AddedPeople, AddPeople } from './add-people.tsx';
+import { LinkDialog, type Person, QuotaDialog } from './person-dialogs.tsx';
+import { removePerson } from './requests.ts';
+import { Usage } from './usage.tsx';
+
+const ORDER = new Intl.Collator('en', { numeric: true });
+const DIALOGS = { Quotas: QuotaDialog, Link: LinkDialog };
+type Opened = { dialog: keyof typeof DIALOGS; person: Person } | 'add';
+
+/** The administrator's page of users: one table, with each everyday action in its row. */
+export function People({ status }: { status: SystemStatus }) {
+  const [users, trouble] = usePolled<UserUsage[]>('nbos/users');
+  const [tokens] = usePolled<TokenRecord[]>('nbos/tokens');
+  const [wanted, setWanted] = useState('');
+  const [opened, setOpened] = useState<Opened>();
+  if (users === undefined || tokens === undefined)
+    return <p class="help">{trouble || 'Loading …'}</p>;
+  const people = users
+    .map((usage): Person => ({ usage, tokens: tokens.filter(({ name }) => name === usage.name) }))
+    .filter(({ usage }) => usage.name.includes(wanted.trim().toLowerCase()))
+    .sort((a, b) => ORDER.compare(a.usage.name, b.usage.name));
+  const kinds = QUOTA_KINDS.filter((kind) => users.some((user) => isShown(kind, user)));
+  const close = (): void => setOpened(undefined);
+  const PersonDialog = typeof opened === 'object' && DIALOGS[opened.dialog];
+  return (
+    <main class="admin">
+      <AddedPeople tokens={tokens} />
+      <section class="listing" aria-labelledby="people">
+        <div class="title">
+          <h2 id="people">
+            People <span class="help">{counted(users.length, 'user')}</span>
+          </h2>
+          <input
+            type="search"
+            aria-label="Search people"
+            placeholder="Search by name"
+            onInput={({ currentTarget }) => setWanted(currentTarget.value)}
+          />
+          <button type="button" class="main" onClick={() => setOpened('add')}>
+            Add people
+          </button>
+        </div>
+        <table>
+          <thead>
+            <tr>
+              <th>Name</th>
+              <th>Signs in with</th>
+              {kinds.map((kind) => (
+                <th key={kind} class="figure">
+                  {QUOTAS[kind].column}
+                </th>
+              ))}
+              <th class="buttons">Actions</th>
+            </tr>
+          </thead>
+          <tbody>
+            {people.map((person) => (
+              <tr key={person.usage.name}>
+                <td class="in-name">
+                  {person.usage.name}
+                  {person.tokens.some(({ admin }) => admin) && <small>administrator</small>}
+                </td>
+                <td>{person.tokens.map(accessText).join(', ') || 'nothing: removed'}</td>
+                {kinds.map((kind) => (
+                  <td key={kind} class="figure" data-label={QUOTAS[kind].column}>
+                    <UsedOf {...person.usage[kind]} />
+                  </td>
+                ))}
+                <Buttons person={person} status={status} open={setOpened} />
+              </tr>
+            ))}
+          </tbody>
+        </table>
+        {people.length === 0 && <p class="empty">Nobody matches.</p>}
+      </section>
+      <Usage />
+      {opened === 'add' && <AddPeople tokens={tokens} onClose={close} />}
+      {PersonDialog && <PersonDialog person={opened.person} onClose={close} />}
+    </main>
+  );
+}
+
+function accessText(token: TokenRecord): string {
+  const { label, endsAt } = token;
+  const what = label === LINK_LABEL ? 'link' : (label ?? 'token');
+  if (endsAt === undefined) return what;
+  return `${what} ${Date.parse(endsAt) > Date.now() ? 'until' : 'that expired on'} ${lastDayOf(token)}`;
+}
+
+function UsedOf({ used, most }: Used) {
+  const text = (value: number): string =>
+    value.toLocaleString('en-US', { maximumFractionDigits: 2 });
+  return (
+    <>
+      {text(used)}
+      {most > 0 && <span class="help"> of {text(most)}</span>}
+    </>
+  );
+}
+
+interface ButtonsProps {
+  person: Person;
+  status: SystemStatus;
+  open: (opened: Opened) => void;
+}
+
+function Buttons({ person, status, open }: ButtonsProps) {
+  const { name } = person.usage;
+  const hasAccess = person.tokens.length > 0;
+  // The first administrator, whose token alone never ends, cannot be removed.
+  const stays =
+    name === status.user?.id || person.tokens.some(({ endsAt }) => endsAt === undefined);
+  const silent = status.hosts
+    .filter(({ state, isRetired }) => state === 'down' && !isRetired)
+    .map(({ id }) => id);
+  const remove = (): void =>
+    askFirst({
+      title: `Remove ${name}?`,
+      warning:
+        `${name} is signed out for good. Running cells, terminals and jobs end, and all variables and secrets are deleted. The files stay.` +
+        (silent.length === 0
+          ? ''
+          : ` Processes on ${silent.join(', ')} may run until the agent there connects again.`),
+      action: 'Remove',
+      run: () => removePerson(name, hasAccess),
+    });
+  return (
+    <td class="buttons">
+      <button
+        type="button"
+        aria-label={`Quotas of ${name}`}
+        disabled={!hasAccess}
+        onClick={() => open({ dialog: 'Quotas', person })}
+      >
+        Quotas
+      </button>
+      <button
+        type="button"
+        aria-label={`Link of ${name}`}
+        disabled={!hasAccess || stays}
+        onClick={() => open({ dialog: 'Link', person })}
+      >
+        Link
+      </button>
+      <button type="button" aria-label={`Remove ${name}`} disabled={stays} onClick={remove}>
+        Remove
+      </button>
+    </td>
+  );
+}

@@ -1,0 +1,88 @@
+import { signal } from '@preact/signals';
+import { NbosError } from '../../core/errors.ts';
+import type { ClosedNotebook, EffectiveSettings, TokenRecord } from '../../live/api/admin-types.ts';
+import {
+  type ClassList,
+  LINK_LABEL,
+  type SignInLink,
+  signInLinkOf,
+  siteUrlOf,
+} from '../../live/api/people.ts';
+import { ask } from '../ask.ts';
+
+/** In base64, a larger class list exceeds the gateway's limit on the body of a request. */
+const MAX_LIST_BYTES = 750_000;
+
+/** The sign-in links that this page has made. The gateway cannot show them again. */
+export const newLinks = signal<readonly SignInLink[]>([]);
+
+function tokensOf(name: string): string {
+  return `nbos/tokens/${encodeURIComponent(name)}`;
+}
+
+/** The user names that `nbos users add` would take from these names and this file. */
+export async function readClassList(
+  names: string[],
+  file: File | undefined,
+  column: string,
+): Promise<ClassList> {
+  if (file !== undefined && file.size > MAX_LIST_BYTES)
+    throw new NbosError(
+      'usage',
+      `${file.name} has more than ${MAX_LIST_BYTES / 1000} kB. Delete the columns that have no user names.`,
+    );
+  const bytes = new Uint8Array((await file?.arrayBuffer()) ?? []);
+  const data = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+  return ask('nbos/class-list', 'POST', {
+    names,
+    file: file && { name: file.name, data },
+    column: column || undefined,
+  });
+}
+
+export async function siteUrl(): Promise<string> {
+  const ownUrl = new URL('.', location.href).href;
+  return siteUrlOf(await ask<EffectiveSettings>('nbos/settings'), ownUrl);
+}
+
+/** Creates a sign-in link, and its user if needed. */
+export async function addLink(
+  name: string,
+  url: string,
+  days: number,
+  admin = false,
+): Promise<void> {
+  const record = await ask<TokenRecord>('nbos/tokens', 'POST', {
+    name,
+    days,
+    admin,
+    label: LINK_LABEL,
+  });
+  forgetLink(record.name);
+  newLinks.value = [...newLinks.value, signInLinkOf(record, url)];
+}
+
+export async function revokeLink(name: string): Promise<void> {
+  await ask(`${tokensOf(name)}?label=${LINK_LABEL}`, 'DELETE');
+  forgetLink(name);
+}
+
+export function renewLink(name: string, days: number): Promise<TokenRecord> {
+  return ask(`${tokensOf(name)}/renew`, 'POST', { label: LINK_LABEL, days });
+}
+
+/** Frees a removed user's name, and leaves the files to its next holder. */
+export function releaseWithFiles(name: string): Promise<void> {
+  return ask(`${tokensOf(name)}/release`, 'POST', { keepFiles: true });
+}
+
+export async function removePerson(name: string, hasAccess: boolean): Promise<void> {
+  if (hasAccess) await ask(tokensOf(name), 'DELETE');
+  forgetLink(name);
+  for (const { id, user } of await ask<ClosedNotebook[]>('nbos/closed'))
+    if (user === name) await ask(`nbos/closed/${id}`, 'DELETE');
+}
+
+function forgetLink(name: string): void {
+  newLinks.value = newLinks.value.filter((each) => each.name !== name);
+}

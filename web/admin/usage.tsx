@@ -1,0 +1,56 @@
+import { useState } from 'preact/hooks';
+import type { MonthlyUsage } from '../../live/api/admin-types.ts';
+import { usageCsv } from '../../live/api/people.ts';
+import { usePolled } from '../polled.ts';
+import { DownloadCsv } from './download.tsx';
+
+/** GPU-hours by user and month, as `nbos usage` prints them. */
+export function Usage() {
+  const [dates, setDates] = useState({ from: '', to: '' });
+  const query = new URLSearchParams(Object.entries(dates).filter(([, date]) => date !== ''));
+  const [rows = [], trouble] = usePolled<MonthlyUsage[]>(`nbos/usage?${query}`);
+  const total = rows.reduce((sum, { gpuHours }) => sum + gpuHours, 0);
+  const hasRows = trouble === '' && rows.length > 0;
+  return (
+    <section class="usage" aria-labelledby="usage">
+      <div class="title">
+        <h2 id="usage">
+          Usage <span class="help">by month, in UTC</span>
+        </h2>
+        {(['from', 'to'] as const).map((end) => (
+          <label key={end}>
+            {end}{' '}
+            <input
+              type="date"
+              onChange={({ currentTarget }) => setDates({ ...dates, [end]: currentTarget.value })}
+            />
+          </label>
+        ))}
+        {trouble === '' && <DownloadCsv name="usage.csv" text={usageCsv(rows)} />}
+      </div>
+      {!hasRows && <p class="empty">{trouble || 'No GPUs were used in this time.'}</p>}
+      {hasRows && (
+        <table>
+          <thead>
+            <tr>
+              <th>Month</th>
+              <th>User</th>
+              <th class="figure">GPU-hours</th>
+            </tr>
+          </thead>
+          <tbody>
+            {[...rows, { month: 'Total', user: '', gpuHours: total }].map(
+              ({ month, user, gpuHours }) => (
+                <tr key={`${month} ${user}`}>
+                  <td>{month}</td>
+                  <td>{user}</td>
+                  <td class="figure">{gpuHours.toFixed(2)}</td>
+                </tr>
+              ),
+            )}
+          </tbody>
+        </table>
+      )}
+    </section>
+  );
+}
