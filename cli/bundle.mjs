@@ -108,6 +108,15 @@ const { outputFiles, metafile } = await build({
 });
 
 const files = new Map(outputFiles.map(({ path, text }) => [basename(path), text]));
+// The gateway starts this thread from its text, because it may lose access to files as it drops root.
+const thread = await build({
+  entryPoints: ['live/gateway/contents/json-worker.ts'],
+  bundle: true,
+  platform: 'node',
+  target: 'node20.19',
+  write: false,
+});
+files.set('json-worker.cjs', thread.outputFiles[0].text);
 files.set('LICENSES.txt', licences(Object.keys(metafile.inputs)));
 mkdirSync(OUT, { recursive: true });
 // Renaming keeps each file whole for a command that starts during a rebuild of the same code.

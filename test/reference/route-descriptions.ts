@@ -32,7 +32,7 @@ export interface RouteDescription {
 
 type Descriptions = Readonly<Record<string, RouteDescription>>;
 
-const READ_QUERY = ['type', 'format', 'content', 'hash'];
+const READ_QUERY = ['type', 'format', 'content', 'hash', 'merge'];
 const COURSE_QUERY = ['repo', 'branch', 'urlpath', 'subpath', 'targetpath'];
 const NOT_FOR_ROOT = 'Refused for the root';
 
@@ -394,6 +394,11 @@ const LAB: Descriptions = {
   'GET /api/terminals/{name}': { summary: 'One terminal' },
   'DELETE /api/terminals/{name}': { summary: 'End it', status: 204 },
   'GET /nbos/trash': { summary: 'Your deleted files and directories' },
+  'POST /nbos/trust': {
+    summary: 'Trust the notebook with the SHA-256 `to`, unless `from` names an untrusted version',
+    body: contents.TRUST,
+    status: 204,
+  },
   'POST /nbos/trash/restore': { summary: 'Put one of them back', body: contents.RENAME },
   'DELETE /nbos/trash': { summary: 'Empty your trash', status: 204 },
 };

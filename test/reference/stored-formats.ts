@@ -69,6 +69,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       'names of present and former secrets',
     ],
     'live/gateway/jobs/record.ts': ['`gateway/jobs.json`', 'commands, states and results of jobs'],
+    'live/gateway/contents/notebook-readers.ts': [
+      '`gateway/notebook-readers/`',
+      'fingerprints of the cells that each client has read',
+    ],
     'live/gateway/lab/preferences.ts': [
       '`gateway/lab/`',
       "users' settings and workspaces in JupyterLab",

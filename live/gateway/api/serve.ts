@@ -35,7 +35,17 @@ import { Streams } from './stream.ts';
 /** The address, authentication settings and services with which `serveHttp` starts the server. */
 export interface HttpOptions
   extends Partial<
-    Pick<AppParts, 'files' | 'accounts' | 'localLogin' | 'secrets' | 'jobs' | 'lab' | 'trustFile'>
+    Pick<
+      AppParts,
+      | 'files'
+      | 'accounts'
+      | 'localLogin'
+      | 'secrets'
+      | 'jobs'
+      | 'lab'
+      | 'trustFile'
+      | 'readersFolder'
+    >
   > {
   service: KernelService;
   admin: AdminService;

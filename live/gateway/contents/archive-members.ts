@@ -1,9 +1,10 @@
 import { constants } from 'node:fs';
 import { access, lstat, readlink } from 'node:fs/promises';
 import { succeeds } from '../../async/succeeds.ts';
+import { withFile } from '../../files/named-files.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
-import { inFolder, MAX_DEPTH, namesIn, type TreeLimits, tooMany, withFile } from './held-files.ts';
+import { inFolder, MAX_DEPTH, namesIn, type TreeLimits, tooMany } from './held-files.ts';
 import { denied } from './walk.ts';
 
 /** The trash, unfinished saves and installed packages. */

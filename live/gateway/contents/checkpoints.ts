@@ -1,7 +1,8 @@
 import { chmod, lstat, mkdir } from 'node:fs/promises';
 import { extname } from 'node:path';
 import { succeeds } from '../../async/succeeds.ts';
-import { inFolder, type Named } from './held-files.ts';
+import type { Named } from '../../files/named-files.ts';
+import { inFolder } from './held-files.ts';
 
 /** Each file has one checkpoint, stored where Jupyter Server stores it. */
 

@@ -1,6 +1,6 @@
 import { getMimeType } from 'hono/utils/mime';
 import type { ApiContext } from '../http/responses.ts';
-import type { ShownContent } from './json-thread.ts';
+import type { ShownContent } from './json-tasks.ts';
 import type { Entry } from './workspace.ts';
 
 export type ContentType = 'notebook' | 'file' | 'directory';

@@ -2,12 +2,13 @@ import { createHash } from 'node:crypto';
 import { lstat } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { z } from 'zod';
+import { withFile } from '../../files/named-files.ts';
 import { OpenFolder } from '../../files/open-folder.ts';
 import { VARIABLE_NAME } from '../../grants/grant.ts';
 import { reachedPath } from '../kernels/folders.ts';
 import type { KernelSpec } from '../kernels/service.ts';
 import { isIn, type WorkspaceSettings } from '../users/folders.ts';
-import { inFolder, namesIn, withFile } from './held-files.ts';
+import { inFolder, namesIn } from './held-files.ts';
 
 /** Finds a user's own virtual environments and kernelspecs. Reads files, and runs nothing. */
 

@@ -1,4 +1,3 @@
-import { subtle } from 'node:crypto';
 import { posix } from 'node:path';
 import { z } from 'zod';
 import { readBody, readJson, shaped } from '../http/bodies.ts';
@@ -8,24 +7,29 @@ import type { KernelService } from '../kernels/service.ts';
 import { downloadFolder } from './archive.ts';
 import { CHECKPOINT_ID } from './checkpoints.ts';
 import { download } from './download.ts';
-import { ContentsThread, type ShownContent } from './json-thread.ts';
+import { ContentsThread } from './json-thread.ts';
 import { locationOf, messageOf, modelOf, stamp, typeOf, withContent } from './models.ts';
 import { moveSessions } from './moved-sessions.ts';
+import { NotebookReaders } from './notebook-readers.ts';
+import { NotebookStore, sha256 } from './notebook-store.ts';
 import { FileRequestQueue } from './request-queue.ts';
 import { TrustedNotebooks } from './trust.ts';
 import { Uploads } from './uploads.ts';
-import { type Files, TRASH_ROUNDS, type UserFiles } from './user-files.ts';
+import { entryOrNone, type Files, TRASH_ROUNDS, type UserFiles } from './user-files.ts';
 import { isHidden, partsOf } from './walk.ts';
 import type { Entry } from './workspace.ts';
 
 const TYPE = z.enum(['notebook', 'file', 'directory']);
 const FORMAT = z.enum(['json', 'text', 'base64']);
+const SHA256 = z.string().regex(/^[0-9a-f]{64}$/);
 export const SAVE = z.object({
   type: TYPE,
   format: FORMAT.nullish(),
   chunk: z.int().nullish(),
   /** the permission bits that the file or a new directory gets */
   mode: z.int().min(0).max(0o777).optional(),
+  /** the SHA-256 that an existing file must have; '' if no file may exist */
+  replaces: SHA256.or(z.literal('')).optional(),
   path: z.string().nullish(),
   copy_from: z.null('Cannot copy with PUT, only POST').optional(),
 });
@@ -38,11 +42,15 @@ export const NEW = z.object({
   copy_from: z.string().nullish(),
 });
 export const RENAME = z.object({ path: z.string() });
+/** A new version of a notebook, which is trusted if the version `from` is, or without `from`. */
+export const TRUST = z.object({ from: SHA256.optional(), to: SHA256 });
 const QUERY = z.object({
   type: TYPE.optional(),
   format: FORMAT.optional(),
   content: z.string().optional(),
   hash: z.enum(['0', '1']).optional(),
+  /** '0' from a client that merges by itself, and saves with `replaces` */
+  merge: z.enum(['0', '1']).optional(),
 });
 
 const EMPTY_NOTEBOOK = Buffer.from(
@@ -58,6 +66,8 @@ export interface ContentsParts {
   limits: HttpLimits;
   /** the file that stores which notebooks users trust */
   trustFile?: string | undefined;
+  /** the directory that stores which version of a notebook each client has read */
+  readersFolder?: string | undefined;
 }
 
 /** One request, together with the dependencies of its handler. */
@@ -70,14 +80,25 @@ interface Asked {
   limits: HttpLimits;
   thread: ContentsThread;
   trust: TrustedNotebooks;
+  notebooks: NotebookStore;
   uploads: Uploads;
 }
 
 /** /api/contents and /files on the workspace folder, for clients that connect directly. */
-export function contentsRoutes({ files, service, limits, trustFile }: ContentsParts): Route[] {
-  const thread = new ContentsThread();
+export function contentsRoutes(parts: ContentsParts): Route[] {
+  const { files, service, limits, trustFile, readersFolder } = parts;
+  const thread = new ContentsThread(limits.contentsBytes);
   const trust = new TrustedNotebooks(trustFile, limits.trustedNotebooks);
-  const shared = { service, limits, thread, trust, uploads: new Uploads(limits.uploads) };
+  const readers = new NotebookReaders(readersFolder, limits.notebookReaders);
+  const notebooks = new NotebookStore({ thread, trust, readers, maxBytes: limits.contentsBytes });
+  const shared = {
+    service,
+    limits,
+    thread,
+    trust,
+    notebooks,
+    uploads: new Uploads(limits.uploads),
+  };
   const queue = new FileRequestQueue(limits);
   const handlers = { GET: get, PUT: save, POST: make, PATCH: rename, DELETE: remove };
   const methods = Object.keys(handlers) as (keyof typeof handlers)[];
@@ -121,6 +142,16 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
         return context.json({ path: await own.restore(path, limits.folderEntries) });
       }),
   };
+  const passTrust: Route = {
+    method: 'POST',
+    path: '/nbos/trust',
+    handle: async (context) => {
+      const { from, to } = await readJson(context, TRUST, limits.bodyBytes);
+      const user = context.get('user').id;
+      if (from === undefined || (await trust.has(user, from))) await trust.add(user, to);
+      return context.body(null, 204);
+    },
+  };
   const trash = (['GET', 'DELETE'] as const).map((method) => ({
     method,
     path: '/nbos/trash',
@@ -133,6 +164,7 @@ export function contentsRoutes({ files, service, limits, trustFile }: ContentsPa
     ...routes,
     ...trash,
     restore,
+    passTrust,
     fetched('/files', download),
     fetched('/nbos/archives', downloadFolder),
   ];
@@ -181,7 +213,7 @@ async function answerOfFile(asked: Asked): Promise<Response | undefined> {
 }
 
 async function get(asked: Asked): Promise<Response> {
-  const { context, files, limits, thread, trust } = asked;
+  const { context, files, limits, thread } = asked;
   const query = QUERY.safeParse(context.req.query());
   if (!query.success) throw new Refusal(400, `Wrong query: ${query.error.issues[0]?.message}`);
   const { type, format, content } = query.data;
@@ -202,51 +234,31 @@ async function get(asked: Asked): Promise<Response> {
     const content = entries.map((each) => ({ ...modelOf(each), ...forCopy(each) }));
     return context.json({ ...modelOf(entry, as), content, format: 'json' });
   }
+  if (as === 'notebook') {
+    const { shown, hash } = await asked.notebooks.open(asked, entry, query.data.merge !== '0');
+    // After reading a notebook, JupyterLab connects to the session that has the same path. End that
+    // session first if it belongs to an earlier file, or this notebook would get the wrong kernel.
+    await asked.service.checkNotebook(path, context.get('user'));
+    return withContent(context, modelOf(entry, as, wantsHash ? hash : null), shown);
+  }
   const bytes = await files.read(path, limits.contentsBytes);
-  // After reading a notebook, JupyterLab connects to the session that has the same path. End that
-  // session first if it belongs to an earlier file, or this notebook would get the wrong kernel.
-  if (as === 'notebook') await asked.service.checkNotebook(path, context.get('user'));
-  const hash = wantsHash || as === 'notebook' ? await sha256(bytes) : '';
-  const trusted = as === 'notebook' && (await trust.has(asked.user, hash));
-  const shown = await thread.show(bytes, { as, format, trusted }).catch(async (error: Error) => {
-    if (!(error instanceof Refusal) || error.status !== 400) throw error;
-    const backup = as === 'notebook' ? await shownBackup(asked) : undefined;
-    if (backup !== undefined) return backup;
-    const what = as === 'notebook' ? 'Unreadable Notebook' : 'Unreadable file';
-    throw new Refusal(400, `${what}: ${path} ${error.message}`);
-  });
-  return withContent(context, modelOf(entry, as, wantsHash ? hash : null), shown);
-}
-
-/** The backup left by a save that crashed, if any. The next save repairs the file. */
-function shownBackup({ files, path, limits, thread }: Asked): Promise<ShownContent | undefined> {
-  return files
-    .readBackup(path, limits.contentsBytes)
-    .then((bytes) => thread.show(bytes, { as: 'notebook', format: undefined, trusted: false }))
-    .catch(() => undefined);
-}
-
-/** Hashes without blocking the event loop. */
-async function sha256(bytes: Uint8Array): Promise<string> {
-  return Buffer.from(await subtle.digest('SHA-256', bytes)).toString('hex');
+  const shown = await thread.run('showFile', { bytes, format }, `Unreadable file: ${path}`);
+  return withContent(context, modelOf(entry, as, wantsHash ? await sha256(bytes) : null), shown);
 }
 
 async function save(asked: Asked): Promise<Response> {
-  const { context, path, files, limits, thread, trust, user } = asked;
+  const { context, path, files, limits, thread } = asked;
   const body = await readBody(context, limits.contentsBytes);
   const usual = typeOf({ name: path, directory: false });
-  const saved = await thread.save(body, usual).catch((error: Error) => {
-    if (!(error instanceof Refusal) || error.status !== 400) throw error;
-    throw new Refusal(400, 'Invalid JSON in body of request');
-  });
-  const { type, chunk, mode, path: named } = shaped(saved.fields, SAVE);
+  const saved = await thread.run('parseSave', { body, usual }, `${path} was not saved`);
+  const { type, chunk, mode, replaces, path: named } = shaped(saved.fields, SAVE);
   refuseHidden(files, 'create', path, named ?? '');
   if (type === 'directory')
     return created(context, await files.makeFolder(path, mode), await files.entry(path));
   const empty = type === 'notebook' ? EMPTY_NOTEBOOK : Buffer.alloc(0);
   const isEmpty = !saved.hasContent && (await entryOrNone(files, path)) === undefined;
   const data = isEmpty ? empty : saved.data;
-  if (data === null)
+  if (data === undefined)
     throw new Refusal(
       400,
       type === 'notebook'
@@ -254,9 +266,12 @@ async function save(asked: Asked): Promise<Response> {
         : "Must specify format of file contents as 'text' or 'base64', and content in that format",
     );
   if (chunk != null) return saveChunk(asked, { type, mode }, chunk, data);
-  const isNew = await files.write(path, data, mode);
-  if (saved.trusted !== undefined) await trust.add(user, saved.trusted);
-  const model = { ...modelOf(await files.entry(path), type), ...messageOf(saved.fault) };
+  const { notebook } = saved;
+  const isNew = await (notebook === undefined
+    ? files.write(path, data, mode, replaces)
+    : asked.notebooks.save(asked, { ...notebook, data }, { mode, replaces }));
+  const hash = replaces === undefined ? null : (notebook?.hash ?? (await sha256(data)));
+  const model = { ...modelOf(await files.entry(path), type, hash), ...messageOf(notebook?.fault) };
   return context.json(model, isNew ? 201 : 200, locationOf(model.path));
 }
 
@@ -321,13 +336,6 @@ async function remove({ context, path, files, limits }: Asked): Promise<Response
   refuseHidden(files, 'delete', path);
   await files.remove(path, limits.folderEntries);
   return context.body(null, 204);
-}
-
-function entryOrNone(files: Files, path: string): Promise<Entry | undefined> {
-  return files.entry(path).catch((error: unknown) => {
-    if (error instanceof Refusal && error.status === 404) return undefined;
-    throw error;
-  });
 }
 
 function refuseHidden({ showsHidden }: Files, verb: string, ...paths: string[]): void {

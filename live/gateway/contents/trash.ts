@@ -2,9 +2,10 @@ import { rename, rmdir, unlink } from 'node:fs/promises';
 import { z } from 'zod';
 import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
+import { create, type Named, withFile } from '../../files/named-files.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
-import { create, eachName, inFolder, type Named, namesIn, withFile } from './held-files.ts';
+import { eachName, inFolder, namesIn } from './held-files.ts';
 import { inOwn } from './trash-places.ts';
 
 /** How long a deleted file or directory is kept. */

@@ -12,7 +12,7 @@ import type { AccountProcesses } from './accounts/processes.ts';
 import { findOwnSpecs } from './own-specs.ts';
 import { trashPlacesOf } from './trash-places.ts';
 import { partsOf } from './walk.ts';
-import { Workspace } from './workspace.ts';
+import { type Entry, Workspace } from './workspace.ts';
 
 type Operations = { [Name in keyof Workspace]: Workspace[Name] };
 
@@ -46,6 +46,13 @@ export const TRASH_ROUNDS = 1_000;
 
 /** How many of a user's latest notebook directories are searched for a `.venv`. */
 const RECENT_FOLDERS = 20;
+
+export function entryOrNone(files: Files, path: string): Promise<Entry | undefined> {
+  return files.entry(path).catch((error: unknown) => {
+    if (error instanceof Refusal && error.status === 404) return undefined;
+    throw error;
+  });
+}
 
 /** What file access needs if users have Unix accounts. */
 export interface FileAccounts {

@@ -4,31 +4,27 @@ import { chmod, type FileHandle, lstat, mkdir, rename, rm, rmdir, unlink } from 
 import { posix } from 'node:path';
 import type { TrashEntry } from '../../api/trash.ts';
 import { succeeds } from '../../async/succeeds.ts';
+import { backupOf, changeInPlace, withWholeFile } from '../../files/in-place.ts';
+import {
+  type Content,
+  create,
+  fill,
+  isWritable,
+  KEEP_PRIVATE,
+  type Named,
+  partName,
+  piecesOf,
+  readAll,
+  replace,
+  rightsOfCopy,
+  sameRightsAs,
+  withFile,
+} from '../../files/named-files.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
 import { Refusal } from '../http/responses.ts';
 import { type Member, membersOf, readMember } from './archive-members.ts';
 import { atCheckpoint, checkpointTime, makeCheckpointFolder } from './checkpoints.ts';
-import {
-  type Content,
-  copyTree,
-  create,
-  deleteTree,
-  fill,
-  inFolder,
-  isWritable,
-  KEEP_PRIVATE,
-  type Named,
-  namesIn,
-  partName,
-  piecesOf,
-  replace,
-  rightsOfCopy,
-  sameRightsAs,
-  type TreeLimits,
-  treeOf,
-  withFile,
-} from './held-files.ts';
-import { backupOf, saveInPlace } from './in-place.ts';
+import { copyTree, deleteTree, inFolder, namesIn, type TreeLimits, treeOf } from './held-files.ts';
 import {
   type Deletion,
   deletionsIn,
@@ -173,18 +169,17 @@ export class Workspace {
 
   /** SHA-256 of a file of any size, hex. */
   async hash(path: string): Promise<string> {
-    return this.#withFile(path, async (file, { size }) => {
-      const hash = createHash('sha256');
-      for await (const piece of piecesOf(file, size)) hash.update(piece);
-      return hash.digest('hex');
-    });
+    return this.#withFile(path, (file, { size }) => hashOf(file, size));
   }
 
-  /** Saves a file. Returns true if the file did not exist before. */
-  async write(path: string, bytes: Uint8Array, mode?: number): Promise<boolean> {
+  /**
+   * Saves a file. Returns true if the file did not exist before.
+   * @throws Refusal 412 if `replaces` is given, and a file with another SHA-256 exists
+   */
+  async write(path: string, bytes: Uint8Array, mode?: number, replaces?: string): Promise<boolean> {
     return this.#changed(path, true, async (place) => {
       await refuseUnwritable(path, place);
-      await this.#save(path, place, bytes, mode);
+      await this.#save(path, place, bytes, mode, replaces);
       return place.found === undefined;
     });
   }
@@ -248,12 +243,21 @@ export class Workspace {
    * Creates or overwrites a file. Where users share one Unix account, a hard link may lead to
    * another user's file, so a hard-linked file in their folders is replaced, not overwritten.
    */
-  async #save(path: string, place: Place, content: Content, mode?: number): Promise<void> {
+  async #save(
+    path: string,
+    place: Place,
+    content: Content,
+    mode?: number,
+    replaces?: string,
+  ): Promise<void> {
     if (place.found === undefined)
       return replace(place, content, mode === undefined ? undefined : (file) => file.chmod(mode));
     const { hasAccount, folders, isOfOthers } = this.#view;
     const keepsLinks = hasAccount || (folders === undefined && !isOfOthers(partsOf(path)[0]!));
-    await saveInPlace(place, content, keepsLinks);
+    await changeInPlace(place, { keepsLinks }, async (file, { size }) => {
+      if (replaces === undefined || replaces === (await hashOf(file, size))) return content;
+      throw new Refusal(412, `${path} has changed since it was read: read it again`);
+    });
     if (mode !== undefined) await setMode(place, mode);
   }
 
@@ -545,7 +549,7 @@ export class Workspace {
   async makeCheckpoint(path: string): Promise<Date | undefined> {
     return this.#changed(path, true, async (place) => {
       await makeCheckpointFolder(place);
-      await withFile(place, (file, stats) =>
+      await withWholeFile(place, (file, stats) =>
         atCheckpoint(place, (kept) =>
           replace(kept, piecesOf(file, stats.size), sameRightsAs(file, stats)),
         ),
@@ -606,7 +610,7 @@ export class Workspace {
   #withFile<T>(path: string, use: (file: FileHandle, stats: Stats) => Promise<T>): Promise<T> {
     return this.#at(path, true, (place) => {
       if (!place.found?.isFile()) throw missing(partsOf(path));
-      return withFile(place, use);
+      return withWholeFile(place, use);
     });
   }
 
@@ -630,9 +634,13 @@ async function readWhole(path: string, file: FileHandle, size: number, limit: nu
       413,
       `${path} has ${size} bytes, ${limit} are the limit: download it from /files/${path}`,
     );
-  const pieces: Buffer[] = [];
-  for await (const piece of piecesOf(file, size)) pieces.push(piece);
-  return Buffer.concat(pieces);
+  return readAll(file, size);
+}
+
+async function hashOf(file: FileHandle, size: number): Promise<string> {
+  const hash = createHash('sha256');
+  for await (const piece of piecesOf(file, size)) hash.update(piece);
+  return hash.digest('hex');
 }
 
 /** Only its owner may change a file's mode, so an equal mode is left alone. */
@@ -677,6 +685,7 @@ function refusalFor(path: string, error: unknown): Refusal {
   const { code = '' } = error as NodeJS.ErrnoException;
   if (code === 'EEXIST') return new Refusal(409, `File already exists: ${path}`);
   if (['ENOENT', 'ENOTDIR', 'ELOOP', 'ENXIO'].includes(code)) return missing([path]);
+  if (code === 'data-locked') return new Refusal(423, (error as Error).message);
   if (code === 'ENOTEMPTY') return new Refusal(400, `Directory ${path} not empty`);
   if (code === 'EINVAL') return new Refusal(400, `${path} cannot be moved into itself`);
   if (code === 'EXDEV')

@@ -94,6 +94,7 @@ export async function openGrants(gateway: Gateway, users: Users, keys: KeyPair) 
     ownerOf: (user) => users.nameFor(user),
   });
   const trustFile = join(folder, 'trusted-notebooks');
+  const readersFolder = join(folder, 'notebook-readers');
   const localLogin = accounts && new LocalLogin(users, accounts);
-  return { grants, accounts, localLogin, secrets, files, trustFile };
+  return { grants, accounts, localLogin, secrets, files, trustFile, readersFolder };
 }

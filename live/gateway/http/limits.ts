@@ -1,10 +1,11 @@
 import { defaultsOf, NO_TIMER, OR_ZERO, optionsOf } from '../../limits.ts';
+import { USUAL_MAX_BYTES } from '../../notebook/json-size.ts';
 import { TOKENS } from '../users/limits.ts';
 
 const MIB = 1024 * 1024;
 
 const HTTP = {
-  contentsBytes: [64 * MIB, 'largest file that clients can open or save'],
+  contentsBytes: [USUAL_MAX_BYTES, 'largest file that clients can open or save'],
   folderEntries: [20_000, 'most entries of a directory that can be listed or copied'],
   copyBytes: [500 * MIB, 'largest directory that clients can copy'],
   accountProcesses: [200, 'most processes that serve files with the rights of an account'],
@@ -38,6 +39,8 @@ const HTTP = {
   uploads: 10_000,
   /** Most notebook versions remembered as trusted; the oldest is dropped. */
   trustedNotebooks: 50_000,
+  /** Most readings of notebooks remembered per user, for merging; the oldest is dropped. */
+  notebookReaders: 200,
   /** Idle time after which the file process of an account ends. */
   accountIdleMs: 60_000,
   /** Timeout of a file operation with the rights of an account. */

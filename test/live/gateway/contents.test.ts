@@ -300,7 +300,7 @@ test('only the version of a notebook that its user has saved or trusted is trust
   ];
   const cell = { cell_type: 'code', source: 'a\nb', metadata: { trusted: true }, outputs };
   const content = { nbformat: 4, metadata: {}, cells: [cell] };
-  const opened = async () => (await (await get('n.ipynb')).json()).content;
+  const opened = async () => (await (await get('n.ipynb?merge=0')).json()).content;
   await writeFile(at('n.ipynb'), JSON.stringify(content));
   assert.is((await opened()).cells[0].metadata.trusted, false, 'a file cannot vouch for itself');
   await put('n.ipynb', { content: await opened() });

@@ -324,6 +324,7 @@ export async function served(
       hidden: [hidden],
       data: join(folder, 'keys'),
     },
+    readersFolder: join(folder, 'readers'),
     enableFaults: false,
     version: '0.1.0',
     ...options,

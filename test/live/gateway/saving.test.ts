@@ -3,8 +3,8 @@ import { link, open, readdir, readFile, stat, writeFile } from 'node:fs/promises
 import { join } from 'node:path';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { changeInPlace } from '../../../live/files/in-place.ts';
 import { OpenFolder } from '../../../live/files/open-folder.ts';
-import { saveInPlace } from '../../../live/gateway/contents/in-place.ts';
 import { testWithPart } from '../../skip.ts';
 import { type Served, served } from './http-server.ts';
 
@@ -85,7 +85,9 @@ test('a save that fails halfway puts the old content back', async () => {
     throw new Error('ENOSPC');
   }
   const folder = await OpenFolder.open(http.folder);
-  const failure = await saveInPlace({ folder, name: 'a' }, untilFull(), true).catch(String);
+  const failure = await changeInPlace({ folder, name: 'a' }, { keepsLinks: true }, async () =>
+    untilFull(),
+  ).catch(String);
   await folder.close();
   assert.is(failure, 'Error: ENOSPC');
   assert.equal([await textAt('a'), await readdir(http.folder)], ['old', ['a']]);
@@ -114,7 +116,7 @@ test('after a crash in a save, the notebook opens from its backup until it is sa
   const content = { nbformat: 4, metadata: { title: 'whole' }, cells: [] };
   await writeFile(at('.~n.ipynb'), JSON.stringify(content));
   await writeFile(at('n.ipynb'), '{"nbformat": 4, "met');
-  assert.equal((await (await ask('GET', 'n.ipynb')).json()).content, content);
+  assert.equal((await (await ask('GET', 'n.ipynb?merge=0')).json()).content, content);
   assert.is((await ask('PUT', 'n.ipynb', { type: 'notebook', content })).status, 200);
   assert.equal(JSON.parse(await textAt('n.ipynb')), content);
   assert.equal(await readdir(http.folder), ['n.ipynb']);

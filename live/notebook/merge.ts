@@ -1,0 +1,225 @@
+import { Matching } from './matching.ts';
+import type { Cell, Notebook } from './model.ts';
+import {
+  type CellOutline,
+  type Digest,
+  type MetadataOutline,
+  type Outline,
+  outlineOf,
+} from './outline.ts';
+
+/** The tag of the other author's version of a cell that two authors have edited. */
+export const CONFLICT_TAG = 'conflicting-edit';
+
+export interface MergeInput {
+  /** What the author of `mine` last read or saved. If that is unknown, no cell counts as deleted. */
+  base: Outline | undefined;
+  mine: Notebook;
+  /** the file as it is now */
+  theirs: Notebook;
+  digest: Digest;
+  newId(): string;
+}
+
+export interface MergedCell {
+  cell: Cell;
+  /** the cell's index in `mine`; undefined for a cell that only the file has */
+  mineAt?: number;
+  /** whether this is the file's version of a cell that both authors have edited */
+  isConflict?: boolean;
+}
+
+export interface Merged {
+  cells: MergedCell[];
+  metadata: Record<string, unknown>;
+}
+
+/** One author's version of a cell. */
+interface Version {
+  at: number;
+  cell: Cell;
+  outline: CellOutline;
+  /** the index of the same cell in the base; undefined for a new cell */
+  baseAt: number | undefined;
+  /** the other author's version of the same cell */
+  other?: Version;
+}
+
+/**
+ * Merges two versions of a notebook, cell by cell. Source, result and each metadata key come from
+ * the author who has changed them. No edit of a source is lost: two edits give two cells, and an
+ * edit outlives a deletion. Any other deleted cell stays deleted.
+ */
+export function mergeNotebooks(input: MergeInput): Merged {
+  const base = input.base ?? { cells: [], metadata: [] };
+  const myOutline = outlineOf(input.mine, input.digest);
+  const theirOutline = outlineOf(input.theirs, input.digest);
+  const mine = versionsOf(input.mine, myOutline, base);
+  const theirs = versionsOf(input.theirs, theirOutline, base);
+  pairVersions(mine, theirs, input.base === undefined);
+  const shared = mine.filter(({ other }) => other !== undefined);
+  if (!isReordered(shared)) shared.sort((a, b) => a.other!.at - b.other!.at);
+  const myGaps = gapsOf(mine, base);
+  const theirGaps = gapsOf(theirs, base);
+  const gapAfter = (mine: Gap, theirs: Gap): MergedCell[] =>
+    inOrderOfRuns(myGaps.get(mine) ?? [], theirGaps.get(theirs) ?? []);
+  const cells = [
+    ...gapAfter('start', 'start'),
+    ...shared.flatMap((each) => [
+      ...mergeCell(base, each, each.other!, input.newId),
+      ...gapAfter(each, each.other!),
+    ]),
+    ...gapAfter('end', 'end'),
+  ];
+  const metadata = mergeMetadata(
+    base.metadata,
+    [input.mine.metadata, myOutline.metadata],
+    [input.theirs.metadata, theirOutline.metadata],
+  );
+  return { cells: withUniqueIds(cells, input.newId), metadata };
+}
+
+/** The author's own cells keep their ids. */
+function withUniqueIds(cells: readonly MergedCell[], newId: () => string): MergedCell[] {
+  const own = new Set(cells.flatMap(({ cell, mineAt }) => (mineAt === undefined ? [] : cell.id)));
+  const seen = new Set<string>();
+  return cells.map((each) => {
+    const { id } = each.cell;
+    if (id === undefined) return each;
+    const isTaken = seen.has(id) || (each.mineAt === undefined && own.has(id));
+    if (!isTaken) seen.add(id);
+    return isTaken ? { ...each, cell: { ...each.cell, id: newId() } } : each;
+  });
+}
+
+function versionsOf({ cells }: Notebook, outline: Outline, base: Outline): Version[] {
+  // Equal source counts for more than an equal id, because one of two edits gets a new id.
+  const matching = new Matching(base.cells, outline.cells).unedited().bySource().byId().byPlace();
+  return cells.map((cell, at) => ({
+    at,
+    cell,
+    outline: outline.cells[at]!,
+    baseAt: matching.earlierOf.get(at),
+  }));
+}
+
+/** Sets `other` on the cells that both authors have. */
+function pairVersions(mine: Version[], theirs: Version[], isBaseUnknown: boolean): void {
+  const pair = (one: Version, other: Version): void => {
+    one.other = other;
+    other.other = one;
+  };
+  const theirsByBase = new Map(theirs.map((each) => [each.baseAt, each]));
+  for (const each of mine)
+    if (each.baseAt !== undefined && theirsByBase.has(each.baseAt))
+      pair(each, theirsByBase.get(each.baseAt)!);
+  const myNew = mine.filter(({ baseAt }) => baseAt === undefined);
+  const theirNew = theirs.filter(({ baseAt }) => baseAt === undefined);
+  const outlinesOf = (versions: Version[]): CellOutline[] => versions.map(({ outline }) => outline);
+  const matching = new Matching(outlinesOf(myNew), outlinesOf(theirNew)).byId();
+  if (isBaseUnknown) matching.bySource();
+  for (const [myAt, theirAt] of matching.laterOf) pair(myNew[myAt]!, theirNew[theirAt]!);
+}
+
+function isReordered(versions: readonly Version[]): boolean {
+  const places = versions.flatMap(({ baseAt }) => baseAt ?? []);
+  return places.some((place, at) => at > 0 && place < places[at - 1]!);
+}
+
+/** A place between the cells that both authors have: after one of them, or at either end. */
+type Gap = Version | 'start' | 'end';
+
+/** The cells that only this author has, and that are new or edited, by their place. */
+function gapsOf(versions: readonly Version[], base: Outline): Map<Gap, Version[]> {
+  const gaps = new Map<Gap, Version[]>();
+  let gap: Gap = 'start';
+  let cells: Version[] = [];
+  for (const each of versions)
+    if (each.other !== undefined) {
+      gaps.set(gap, cells);
+      gap = each;
+      cells = [];
+    } else if (each.outline.source !== base.cells[each.baseAt ?? -1]?.source) cells.push(each);
+  return gaps.set('end', cells);
+}
+
+/**
+ * Interleaves the cells that two authors have put in one place. The cell that ran first comes
+ * first, so that the notebook reruns. Otherwise the author's own cells stay where they are.
+ */
+function inOrderOfRuns(mine: readonly Version[], theirs: readonly Version[]): MergedCell[] {
+  const myCounts = nextCounts(mine);
+  const theirCounts = nextCounts(theirs);
+  const cells: MergedCell[] = [];
+  let taken = 0;
+  for (const [index, { cell, at }] of mine.entries()) {
+    while ((theirCounts[taken] ?? Infinity) < (myCounts[index] ?? 0))
+      cells.push({ cell: theirs[taken++]!.cell });
+    cells.push({ cell, mineAt: at });
+  }
+  return [...cells, ...theirs.slice(taken).map(({ cell }) => ({ cell }))];
+}
+
+/** For each cell its execution count, or else that of the next cell which has run. */
+function nextCounts(versions: readonly Version[]): (number | undefined)[] {
+  const counts: (number | undefined)[] = [];
+  for (const { cell } of versions.toReversed()) counts.push(cell.execution_count ?? counts.at(-1));
+  return counts.reverse();
+}
+
+function mergeCell(
+  base: Outline,
+  mine: Version,
+  theirs: Version,
+  newId: () => string,
+): MergedCell[] {
+  const before = base.cells[mine.baseAt ?? -1];
+  const changersOf = (part: 'source' | 'result'): Version[] =>
+    mine.outline[part] === theirs.outline[part]
+      ? []
+      : [mine, theirs].filter(({ outline }) => outline[part] !== before?.[part]);
+  const editors = changersOf('source');
+  if (editors.length === 2) {
+    const { metadata } = theirs.cell;
+    const tags = [...new Set([metadata['tags'] ?? [], CONFLICT_TAG].flat())];
+    const copy = { ...theirs.cell, id: newId(), metadata: { ...metadata, tags } };
+    return [
+      { cell: mine.cell, mineAt: mine.at },
+      { cell: copy, isConflict: true },
+    ];
+  }
+  const runners = changersOf('result');
+  const isTheirsLater = (theirs.cell.execution_count ?? 0) > (mine.cell.execution_count ?? 0);
+  const runner =
+    runners.length === 2 ? (editors[0] ?? (isTheirsLater ? theirs : mine)) : runners[0];
+  const cell = { ...(editors[0] ?? mine).cell, id: mine.cell.id ?? theirs.cell.id };
+  cell.metadata = mergeMetadata(
+    before?.metadata ?? [],
+    [mine.cell.metadata, mine.outline.metadata],
+    [theirs.cell.metadata, theirs.outline.metadata],
+  );
+  if (cell.cell_type === 'code') {
+    const { outputs = [], execution_count = null, metadata } = (runner ?? mine).cell;
+    Object.assign(cell, { outputs, execution_count });
+    // Trust belongs to the outputs: it lets their scripts run.
+    if (runner === theirs) cell.metadata['trusted'] = metadata['trusted'] === true;
+  }
+  return [{ cell, mineAt: mine.at }];
+}
+
+type Metadata = [values: Record<string, unknown>, outline: MetadataOutline];
+
+/** Takes the keys that only the file has changed. */
+function mergeMetadata(base: MetadataOutline, mine: Metadata, theirs: Metadata) {
+  const before = new Map(base);
+  const myDigests = new Map(mine[1]);
+  const theirDigests = new Map(theirs[1]);
+  const merged = new Map(Object.entries(mine[0]));
+  for (const key of new Set([...before.keys(), ...theirDigests.keys()])) {
+    const old = before.get(key);
+    if (myDigests.get(key) !== old || theirDigests.get(key) === old) continue;
+    if (theirDigests.has(key)) merged.set(key, theirs[0][key]);
+    else merged.delete(key);
+  }
+  return Object.fromEntries(merged);
+}

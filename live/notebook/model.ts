@@ -1,0 +1,76 @@
+/** A cell as Jupyter's contents API has it. Texts are whole strings, not lists of lines. */
+export interface Cell {
+  id?: string | undefined;
+  cell_type: string;
+  source: string;
+  metadata: Record<string, unknown>;
+  attachments?: unknown;
+  outputs?: unknown[] | undefined;
+  execution_count?: number | null | undefined;
+}
+
+export interface Notebook {
+  cells: Cell[];
+  metadata: Record<string, unknown>;
+  nbformat: number;
+  nbformat_minor: number;
+}
+
+/** Cells have ids from this minor version of nbformat 4. */
+export const MINOR_WITH_IDS = 5;
+
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** Puts the keys of all objects in order, as Jupyter writes them. */
+export function withSortedKeys(value: unknown): unknown {
+  if (Array.isArray(value))
+    return value.some((each) => typeof each === 'object') ? value.map(withSortedKeys) : value;
+  if (!isObject(value)) return value;
+  const keys = Object.keys(value).sort();
+  return Object.fromEntries(keys.map((key) => [key, withSortedKeys(value[key])]));
+}
+
+export function linesOf(text: string): string[] {
+  return text.match(/[^\n]*\n|[^\n]+/g) ?? [];
+}
+
+/** The MIME types whose data a file has as a list of lines. */
+const TEXT_TYPE = /^(text\/.*|application\/javascript|image\/svg\+xml)$/;
+
+export function objectsIn(list: unknown): Record<string, unknown>[] {
+  return Array.isArray(list) ? list.filter(isObject) : [];
+}
+
+/** Adds the empty fields that people leave out when they write a cell by hand. */
+export function completeCells(cells: unknown): void {
+  for (const cell of objectsIn(cells)) {
+    cell['metadata'] ??= {};
+    if (cell['cell_type'] === 'code') cell['outputs'] ??= [];
+  }
+}
+
+/** Replaces each text of these cells, which may be malformed. */
+function changeTexts(cells: unknown, change: (text: unknown) => unknown): void {
+  const changeIn = (holder: Record<string, unknown>, key: string): void => {
+    if (key in holder) holder[key] = change(holder[key]);
+  };
+  for (const cell of objectsIn(cells)) {
+    changeIn(cell, 'source');
+    const outputs = objectsIn(cell['outputs']);
+    for (const output of outputs) changeIn(output, 'text');
+    const attachments = Object.values(cell['attachments'] ?? {});
+    for (const bundle of objectsIn([...outputs.map(({ data }) => data), ...attachments]))
+      for (const type of Object.keys(bundle)) if (TEXT_TYPE.test(type)) changeIn(bundle, type);
+  }
+}
+
+/** Turns the cells' texts into lists of lines, which keep the diffs of a file small. */
+export function splitTexts(cells: unknown): void {
+  changeTexts(cells, (text) => (typeof text === 'string' ? linesOf(text) : text));
+}
+
+export function joinTexts(cells: unknown): void {
+  changeTexts(cells, (text) => (Array.isArray(text) ? text.join('') : text));
+}
