@@ -70,14 +70,15 @@ export async function replayTrace(given: Arguments, writeRun: WriteRun): Promise
   const memory = planTensors(trace, max, Math.max(0, ...sizesMb), modelGb && 1000 * modelGb);
   const sessions = playedSessions(trace, max, memory.tensorsMb);
   checkFits(sessions, gpusPerHost);
+  const clock = new WorkloadClock(speedOf(given));
+  const progress = new Progress(sessions, trace.endMs, clock);
   const warnings = new Set<string>();
   const warn = (text: string): void => {
     if (!warnings.has(text)) printNote(given, `warning: ${text}`);
     warnings.add(text);
+    progress.note(text);
   };
   memory.warnings.forEach(warn);
-  const clock = new WorkloadClock(speedOf(given));
-  const progress = new Progress(sessions, trace.endMs, clock);
   const stop = new AbortController();
   const onStop = (error: NbosError): void => stop.abort(error);
   const name = textOf(given, 'as') ?? nameFrom(out);
@@ -270,12 +271,15 @@ async function play(given: Arguments, played: Played): Promise<CellCounts> {
       }
     },
     onState: progress.change.bind(progress),
-    onCell: (outcome: keyof CellCounts) => {
-      cells[outcome]++;
+    onCell: (outcome: keyof CellCounts, session: PlayedSession) => {
+      progress.cellEnded(session, outcome);
       bar.update(cells.ok + cells.error + cells.lost, cells.total);
     },
     onWarning: played.warn,
-    onNote: (text: string) => printNote(given, `note: ${text}`),
+    onNote: (text: string) => {
+      printNote(given, `note: ${text}`);
+      progress.note(text);
+    },
   };
   try {
     await Promise.all(played.sessions.map((session) => playSession(session, player)));

@@ -342,7 +342,11 @@ export function fidelityWords(headlines: readonly ComparedHeadline[]): string {
     .filter((each) => distance(each) > CLOSE)
     .sort((a, b) => distance(b) - distance(a));
   const close = `The simulator is within 10 % of the live run in ${told.length - far.length} of `;
-  const named = far.slice(0, MAX_NAMED).map(({ label, name, live, simulated }) => {
+  // A difference that the rounding hides is too small to be named.
+  const visible = far.filter(
+    ({ name, live, simulated }) => shownValue(live, name) !== shownValue(simulated, name),
+  );
+  const named = visible.slice(0, MAX_NAMED).map(({ label, name, live, simulated }) => {
     const [was, is] = [shownValue(live, name), shownValue(simulated, name)];
     return `${label} (${was} live, ${is} simulated)`;
   });

@@ -55,9 +55,13 @@ export interface PlayerReport {
   /** display name of the trace that is being replayed */
   trace: string;
   speed: number;
-  /** current position in the trace, in ms of trace time */
+  /** the workload's clock in ms: real time multiplied by the speed, even if the cells lag behind */
   atMs: number;
-  /** trace time in ms at which the charts' time axis ends */
+  /** how much of the trace all sessions have played, and its length; absent before 0.9.0 */
+  played?: { ms: number; totalMs: number } | undefined;
+  /** warnings, such as why cells have failed; absent before 0.9.0 */
+  notes?: readonly string[] | undefined;
+  /** time on the workload's clock at which the charts' time axis ends */
   endMs: number;
   cells: CellCounts & { total: number };
   sessions: { total: number; open: number };
@@ -158,5 +162,11 @@ export interface TraceCheck {
   sessions: number;
   cells: number;
   hours: number;
-  findings: readonly { severity: string; message: string; count: number; first: string }[];
+  findings: readonly {
+    severity: string;
+    message: string;
+    hint?: string;
+    count: number;
+    first: string;
+  }[];
 }

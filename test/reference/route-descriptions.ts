@@ -319,6 +319,7 @@ const REPLAYS: Descriptions = {
   'GET /nbos/traces': { summary: 'List traces', returns: 'TraceFile[]' },
   'GET /nbos/traces/{name}/check': { summary: 'Check a trace', returns: 'TraceCheck' },
   'PUT /nbos/traces/{name}': {
+    query: ['columns'],
     summary: 'Upload a trace; 422 if unusable',
     status: 201,
     returns: 'TraceCheck',

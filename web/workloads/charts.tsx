@@ -9,7 +9,7 @@ import { runsOf } from './runs.ts';
 const HEIGHT = 40;
 
 /** Chart of a workload's busy GPUs, live and simulated. */
-export function GpuChart({ live, simulated, endMs }: Workload) {
+export function GpuChart({ live, simulated }: Workload) {
   const max = Math.max(1, ...live, ...simulated);
   const line = (values: readonly number[]): string =>
     values.map((value, at) => `${at},${HEIGHT + 1 - (HEIGHT * value) / max}`).join(' ');
@@ -26,7 +26,7 @@ export function GpuChart({ live, simulated, endMs }: Workload) {
         <polyline points={line(live)} />
       </svg>
       <span class="help">
-        Up to {Math.round(10 * max) / 10} in use, over {hours(endMs)} of the trace. {help}
+        Up to {Math.round(10 * max) / 10} in use. {help}
       </span>
     </div>
   );

@@ -16,3 +16,11 @@ export function workloadNameOf(trace: string, taken: ReadonlySet<string>): strin
   for (let number = 2; taken.has(name); number++) name = `${base}-${number}`;
   return name;
 }
+
+/** The value of `--columns` in what the user has typed, which may be the whole flag of a hint. */
+export function columnsOf(typed: string): string {
+  return typed
+    .trim()
+    .replace(/^--columns[ =]+/, '')
+    .replace(/^(['"])(.*)\1$/, '$2');
+}

@@ -110,9 +110,10 @@ export function checkTrace(name: string): Promise<boolean> {
 /**
  * Uploads a trace file. Resolves with the trace's name, or undefined if it was refused or unusable.
  */
-export async function upload(file: File): Promise<string | undefined> {
+export async function upload(file: File, columns: string): Promise<string | undefined> {
   const name = traceNameOf(file.name);
-  const isUsable = await checked(ask('PUT', trace(name), file));
+  const query = columns === '' ? '' : `?${new URLSearchParams({ columns })}`;
+  const isUsable = await checked(ask('PUT', trace(name) + query, file));
   await listTraces();
   return isUsable ? name : undefined;
 }

@@ -1,14 +1,20 @@
 import { useSignal } from '@preact/signals';
 
-/** A logarithmic speed slider from 1 to 1,000. */
-export function Speed({ speed, set }: { speed: number; set: (speed: number) => void }) {
-  // The slider's value during a drag, so that updates of the workload's speed do not move the
-  // slider.
-  const dragged = useSignal<number | undefined>(undefined);
-  const at = dragged.value ?? speed;
-  const speedOf = (input: HTMLInputElement): number => {
-    const exact = 10 ** input.valueAsNumber;
-    return exact < 10 ? Math.round(exact) : Math.round(exact / 5) * 5;
+const SPEEDS = [1, 2, 3, 5, 7, 10, 15, 20, 30, 45, 60, 90, 120, 200, 300, 500, 750, 1_000];
+
+interface SpeedProps {
+  speed: number;
+  set: (speed: number) => void | Promise<void>;
+}
+
+/** A speed slider from 1 to 1,000. */
+export function Speed({ speed, set }: SpeedProps) {
+  // The user's choice until the gateway has taken it, so that updates do not move the slider back.
+  const chosen = useSignal<number | undefined>(undefined);
+  const at = chosen.value ?? speed;
+  const send = async (wanted: number): Promise<void> => {
+    await set(wanted);
+    if (chosen.value === wanted) chosen.value = undefined;
   };
   return (
     <label class="speed">
@@ -17,18 +23,17 @@ export function Speed({ speed, set }: { speed: number; set: (speed: number) => v
       </span>
       <input
         type="range"
-        min="0"
-        max="3"
-        step="0.01"
-        value={Math.log10(at)}
+        min={0}
+        max={SPEEDS.length - 1}
+        value={Math.max(
+          0,
+          SPEEDS.findLastIndex((each) => each <= at),
+        )}
         aria-valuetext={`${at} times`}
         onInput={({ currentTarget }) => {
-          dragged.value = speedOf(currentTarget);
+          chosen.value = SPEEDS[currentTarget.valueAsNumber];
         }}
-        onChange={({ currentTarget }) => {
-          dragged.value = undefined;
-          set(speedOf(currentTarget));
-        }}
+        onChange={({ currentTarget }) => void send(SPEEDS[currentTarget.valueAsNumber]!)}
       />
     </label>
   );

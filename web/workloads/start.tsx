@@ -1,6 +1,6 @@
-import { signal } from '@preact/signals';
+import { signal, useSignal } from '@preact/signals';
 import type { Oversize, SyntheticTrace, TraceCheck } from '../../live/api/workload-types.ts';
-import { workloadNameOf } from './names.ts';
+import { columnsOf, workloadNameOf } from './names.ts';
 import {
   check,
   checkTrace,
@@ -27,13 +27,15 @@ const PRESETS = {
 } as const;
 
 const FIELDS = [
-  ['sessions', 'notebooks', 1],
-  ['hours', 'hours', 1],
-  ['pauses', 'pauses between cells (1 = typical)', 0],
+  ['sessions', 'notebooks', { min: 1, max: 10_000, step: 1 }],
+  ['hours', 'hours', { min: 1, max: 719, step: 'any' }],
+  ['pauses', 'pauses between cells (1 = typical)', { min: 0, max: 1_000, step: 'any' }],
 ] as const;
 
 /** True once the user has typed a name, which choosing a trace must not overwrite. */
 let isNamed = false;
+/** True while the request to start is under way, so that a double click starts one workload. */
+let isStarting = false;
 
 /** Selects a trace, and suggests an unused workload name unless the user has typed one. */
 function choose(trace: string): void {
@@ -53,7 +55,11 @@ export function Start() {
     event.preventDefault();
     const form = event.currentTarget as HTMLElement;
     const size = modelGb.value > 0 ? { modelGb: modelGb.value } : {};
-    if (!(await start({ ...wanted.value, ...size }))) return;
+    if (isStarting || wanted.value.trace === '') return;
+    isStarting = true;
+    const hasStarted = await start({ ...wanted.value, ...size });
+    isStarting = false;
+    if (!hasStarted) return;
     isNamed = false;
     wanted.value = { ...wanted.value, trace: '', name: '' };
     form.closest('details')!.open = false;
@@ -121,6 +127,20 @@ export function Start() {
 
 /** Selects one of the gateway's traces, or uploads a file. */
 function Chosen() {
+  /** an upload that was refused, perhaps because it is a table whose columns must be named */
+  const refused = useSignal<File | undefined>(undefined);
+  const columns = useSignal('');
+  const send = async (file: File, named: string): Promise<void> => {
+    // Deselect the previous trace: the validation result shown next is for the upload.
+    choose('');
+    const name = await upload(file, named);
+    refused.value = name === undefined ? file : undefined;
+    if (name !== undefined) choose(name);
+  };
+  const sendAgain = (event: Event): void => {
+    event.preventDefault();
+    void send(refused.value!, columnsOf(columns.value));
+  };
   return (
     <>
       <label>
@@ -146,13 +166,26 @@ function Chosen() {
           type="file"
           onChange={({ currentTarget }) => {
             const [file] = currentTarget.files ?? [];
-            if (file === undefined) return;
-            // Deselect the previous trace: the validation result shown next is for the upload.
-            choose('');
-            void upload(file).then((name) => name !== undefined && choose(name));
+            if (file !== undefined) void send(file, '');
           }}
         />
       </label>
+      {refused.value !== undefined && (
+        <fieldset>
+          <legend>If it is a table of jobs, name its columns</legend>
+          <input
+            class="columns"
+            aria-label="Columns"
+            placeholder="submit=submit_time,duration=runtime:s,gpus=gpu_num"
+            value={columns.value}
+            onInput={({ currentTarget }) => (columns.value = currentTarget.value)}
+            onKeyDown={(event) => event.key === 'Enter' && sendAgain(event)}
+          />
+          <button type="button" onClick={sendAgain}>
+            Upload again
+          </button>
+        </fieldset>
+      )}
     </>
   );
 }
@@ -161,7 +194,8 @@ function Chosen() {
  * Form fields that generate a synthetic trace from a notebook count, a length and a pause factor.
  */
 function MadeUp() {
-  const make = async (): Promise<void> => {
+  const make = async (fields: HTMLElement): Promise<void> => {
+    if (![...fields.querySelectorAll('input')].every((each) => each.reportValidity())) return;
     const { sessions, hours, pauses, profile = 'synthetic' } = madeUp.value;
     const name = `${profile}-${sessions}-${hours}-${pauses}`;
     if (await synthesize(name, madeUp.value)) choose(name);
@@ -181,22 +215,28 @@ function MadeUp() {
         ))}
       </select>
       {FIELDS.filter(([field]) => field !== 'hours' || !madeUp.value.profile).map(
-        ([field, label, min]) => (
+        ([field, label, bounds]) => (
           <label key={field}>
             <input
               type="number"
-              min={min}
-              step="any"
+              {...bounds}
+              required
               value={madeUp.value[field]}
               onInput={({ currentTarget }) => {
-                madeUp.value = { ...madeUp.value, [field]: currentTarget.valueAsNumber || min };
+                madeUp.value = {
+                  ...madeUp.value,
+                  [field]: currentTarget.valueAsNumber || bounds.min,
+                };
               }}
             />{' '}
             {label}
           </label>
         ),
       )}
-      <button type="button" onClick={() => void make()}>
+      <button
+        type="button"
+        onClick={({ currentTarget }) => void make(currentTarget.parentElement!)}
+      >
         Generate
       </button>
     </fieldset>
@@ -211,9 +251,10 @@ function Checked() {
     <div class="check" role="status">
       <p class={value.usable ? 'good' : 'trouble'}>{sizeOf(value)}</p>
       <ul class="help">
-        {value.findings.map(({ severity, message, first }) => (
+        {value.findings.map(({ severity, message, hint, first }) => (
           <li key={message + first}>
             {severity}: {message}
+            {hint && `. ${hint}`}
           </li>
         ))}
       </ul>

@@ -1,5 +1,6 @@
 import { Fragment } from 'preact';
 import type { Workload } from '../../live/api/workload-types.ts';
+import { askFirst } from '../dialog.tsx';
 import { status } from '../follow.ts';
 import { GpuChart, hours, Sessions } from './charts.tsx';
 import { change, details, followWorkloads, list, refusal, remove, shown } from './requests.ts';
@@ -46,7 +47,6 @@ export function stateText({ state, isPaused, reason, speed }: Workload): string 
 function Row(workload: Workload) {
   const { name, cells, state, isPaused } = workload;
   const done = cells.ok + cells.error + cells.lost;
-  const failed = cells.error + cells.lost;
   return (
     <li class={shown.value === name ? 'marked' : ''}>
       <button
@@ -62,7 +62,8 @@ function Row(workload: Workload) {
       <span class={state === 'failed' ? 'trouble' : ''}>{stateText(workload)}</span>
       <span class="help">
         {cells.total === 0 ? '' : `${done} of ${cells.total} cells`}
-        {failed === 0 ? '' : `, ${failed} failed`}
+        {cells.error > 0 && `, ${cells.error} failed`}
+        {cells.lost > 0 && `, ${cells.lost} without a reply`}
       </span>
       <span class="actions">
         {isActive(workload) && state !== 'stopping' && (
@@ -70,17 +71,13 @@ function Row(workload: Workload) {
             <button type="button" onClick={() => void change(name, { isPaused: !isPaused })}>
               {isPaused ? 'Resume' : 'Pause'}
             </button>
-            <button
-              type="button"
-              title="Shuts down the workload’s notebooks. It cannot be resumed."
-              onClick={() => void change(name, { isStopped: true })}
-            >
+            <button type="button" onClick={() => askToStop(name)}>
               Stop
             </button>
           </>
         )}
         {!isActive(workload) && (
-          <button type="button" onClick={() => void remove(name)}>
+          <button type="button" onClick={() => askToDelete(name)}>
             Delete
           </button>
         )}
@@ -89,20 +86,44 @@ function Row(workload: Workload) {
   );
 }
 
+function askToStop(name: string): void {
+  askFirst({
+    title: `Stop ${name}?`,
+    warning: 'Its notebooks are shut down, and it cannot be resumed. The results so far are kept.',
+    action: 'Stop',
+    run: () => change(name, { isStopped: true }),
+  });
+}
+
+function askToDelete(name: string): void {
+  askFirst({
+    title: `Delete ${name}?`,
+    warning: 'Its report and CSV files are deleted for good. Download those that you need first.',
+    action: 'Delete',
+    run: () => remove(name),
+  });
+}
+
+function playedText(workload: Workload): string {
+  const { trace, played } = workload;
+  const what = `${isActive(workload) ? 'replaying' : 'replayed'} ${trace}`;
+  return played === undefined ? what : `${what}: ${hours(played.ms)} of ${hours(played.totalMs)}`;
+}
+
 function Details(workload: Workload) {
-  const { name, trace, atMs, speed, comparison, files = [] } = workload;
+  const { name, speed, comparison, files = [], notes = [] } = workload;
   return (
     <div class="details">
       <h3>
-        {name}{' '}
-        <span class="help">
-          {isActive(workload)
-            ? `replaying ${trace}, at ${hours(atMs)}`
-            : `replayed ${hours(atMs)} of ${trace}`}
-        </span>
+        {name} <span class="help">{playedText(workload)}</span>
       </h3>
+      {notes.map((note) => (
+        <p key={note} class="help">
+          Note: {note}.
+        </p>
+      ))}
       {isActive(workload) && (
-        <Speed key={name} speed={speed} set={(value) => void change(name, { speed: value })} />
+        <Speed key={name} speed={speed} set={(value) => change(name, { speed: value })} />
       )}
       <GpuChart {...workload} />
       <Sessions {...workload} />

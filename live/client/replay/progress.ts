@@ -10,6 +10,8 @@ import type { PlayedCell, PlayedSession, UserState } from './session-player.ts';
 
 /** Maximum number of sessions whose timeline rows are reported to the gateway. */
 const MAX_ROWS = 200;
+const MAX_NOTES = 20;
+const MAX_NOTE_CHARS = 1_000;
 /**
  * Charts span this multiple of the trace's duration, because a live run ends later than its trace.
  */
@@ -24,6 +26,10 @@ interface Row {
   readonly row: SessionRow;
   letter: string;
   gpus: number;
+  /** number of the session's cells that have ended */
+  endedCells: number;
+  /** when the session's next cell ends in the trace; Infinity after its last */
+  nextEndMs: number;
 }
 
 /** Tracks a replayed workload's cell counts, GPU use and session timelines for the dashboard. */
@@ -36,6 +42,8 @@ export class Progress {
   readonly #clock: Pick<WorkloadClock, 'at'>;
   readonly #usage: Usage;
   readonly #rows = new Map<string, Row>();
+  readonly #traceEndMs: number;
+  readonly #notes = new Set<string>();
   #gpus = 0;
 
   constructor(
@@ -44,20 +52,45 @@ export class Progress {
     clock: Pick<WorkloadClock, 'at'>,
   ) {
     this.#clock = clock;
+    this.#traceEndMs = traceEndMs;
     const total = sessions.reduce((sum, { cells }) => sum + cells.length, 0);
     this.cells = { total, ok: 0, error: 0, lost: 0 };
     this.sessions = { total: sessions.length, open: 0 };
     this.endMs = SPARE * Math.max(1, traceEndMs);
     this.#usage = new Usage(this.endMs, CHART_COLUMNS);
-    for (const { id } of sessions) {
+    for (const { id, openAtMs, cells } of sessions) {
       const row = { letters: '', kernel: '', reason: '', host: '' };
-      this.#rows.set(id, { row, letter: LETTERS.away, gpus: 0 });
+      const nextEndMs = openAtMs + lengthOf(cells[0]);
+      this.#rows.set(id, { row, letter: LETTERS.away, gpus: 0, endedCells: 0, nextEndMs });
     }
   }
 
   opened({ id }: PlayedSession, kernel: string): void {
     this.sessions.open++;
     this.#rows.get(id)!.row.kernel = kernel;
+  }
+
+  cellEnded({ id, cells }: PlayedSession, outcome: keyof CellCounts): void {
+    this.cells[outcome]++;
+    const row = this.#rows.get(id)!;
+    row.nextEndMs += lengthOf(cells[++row.endedCells]);
+  }
+
+  /** How much of the trace is played. Cells that take longer than the speed allows hold it back. */
+  played(): { ms: number; totalMs: number } {
+    let ms = Math.min(this.#clock.at(), this.#traceEndMs);
+    for (const { nextEndMs } of this.#rows.values()) ms = Math.min(ms, nextEndMs);
+    return { ms: Math.round(ms), totalMs: this.#traceEndMs };
+  }
+
+  /** Keeps a warning for the dashboard. */
+  note(text: string): void {
+    const isFull = this.#notes.size >= MAX_NOTES;
+    this.#notes.add(isFull ? 'further notes are not shown' : text.slice(0, MAX_NOTE_CHARS));
+  }
+
+  get notes(): string[] {
+    return [...this.#notes];
   }
 
   /** Records a change of the session's state. */
@@ -123,6 +156,10 @@ export class Progress {
     if (row.letters.length <= last) row.letters = row.letters.padEnd(last + 1, letter);
     row.letters = row.letters.slice(0, last) + upper(row.letters.at(last)!, letter);
   }
+}
+
+function lengthOf(cell: PlayedCell | undefined): number {
+  return cell === undefined ? Number.POSITIVE_INFINITY : cell.thinkMs + cell.durationMs;
 }
 
 /**

@@ -93,6 +93,8 @@ export class Reporter {
       trace,
       speed: clock.speed,
       atMs: Math.round(clock.at()),
+      played: progress.played(),
+      notes: progress.notes,
       endMs: progress.endMs,
       cells: progress.cells,
       sessions: progress.sessions,

@@ -54,7 +54,7 @@ export interface Player {
   readonly signal: AbortSignal;
   /** how long a reply may take beyond the cell's duration or its last notice, in real ms */
   readonly replyTimeoutMs: number;
-  onCell(outcome: 'ok' | 'error' | 'lost'): void;
+  onCell(outcome: 'ok' | 'error' | 'lost', session: PlayedSession): void;
   /** Called when a session's state changes. `reason` says why the cell waits, if that is known. */
   onState(session: PlayedSession, state: UserState, cell?: PlayedCell, reason?: string): void;
   onNote(text: string): void;
@@ -77,7 +77,7 @@ export async function playSession(session: PlayedSession, player: Player): Promi
     });
   } catch (error) {
     player.onNote(`session ${session.id} was not opened: ${(error as Error).message}`);
-    for (const _cell of session.cells) player.onCell('lost');
+    for (const _cell of session.cells) player.onCell('lost', session);
     return;
   }
   try {
@@ -86,7 +86,7 @@ export async function playSession(session: PlayedSession, player: Player): Promi
       if (!(await clock.until(clock.at() + cell.thinkMs, signal))) return;
       if (loss !== undefined) throw loss;
       player.onState(session, 'waiting', cell);
-      player.onCell(await runCell({ kernel, heard }, session, cell, player));
+      player.onCell(await runCell({ kernel, heard }, session, cell, player), session);
     }
     player.onState(session, 'thinking');
     await clock.until(clock.at() + session.closeAfterMs, signal);
@@ -145,6 +145,9 @@ async function runCell(
     clearTimeout(late);
     signal.removeEventListener('abort', end);
   }
+  onWarning(
+    signal.aborted ? 'cells were cut off by the end of the replay' : 'cells got no reply in time',
+  );
   return 'lost';
 }
 
@@ -163,6 +166,7 @@ function outcomeOf(reply: JupyterMessage, warn: Player['onWarning']): 'ok' | 'er
       `cells allocated no GPU memory, because ${why}. Install its CUDA build for the default kernel`,
     );
   if (ename) warn(`cells failed with ${ename}`);
+  else if (status !== 'ok') warn('cells were aborted, as by a restart or a shutdown');
   return status === 'ok' ? 'ok' : 'error';
 }
 

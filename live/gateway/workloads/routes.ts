@@ -45,6 +45,8 @@ export const REPORT: z.ZodType<PlayerReport> = z.object({
   trace: TEXT,
   speed: z.number().positive(),
   atMs: MS,
+  played: z.object({ ms: MS, totalMs: MS }).optional(),
+  notes: z.array(TEXT).optional(),
   endMs: MS,
   cells: z.object({ total: COUNT, ok: COUNT, error: COUNT, lost: COUNT }),
   sessions: z.object({ total: COUNT, open: z.number().int() }),
@@ -162,9 +164,11 @@ function traceRoutes(
         const max = traces.maxBytes;
         // Reject by Content-Length, before reading the body.
         if (Number(headers.get('content-length') ?? 0) > max) throw refused(max);
-        const check = await traces.upload(named(context), body).catch((error) => {
-          throw error instanceof TooLarge ? refused(max) : error;
-        });
+        const check = await traces
+          .upload(named(context), body, context.req.query('columns'))
+          .catch((error) => {
+            throw error instanceof TooLarge ? refused(max) : error;
+          });
         return context.json(check, check.usable ? 201 : 422);
       },
     },

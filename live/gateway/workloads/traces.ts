@@ -63,23 +63,28 @@ export class Traces {
   }
 
   /**
-   * Stores an upload if it is a usable trace.
+   * Stores an upload if it is a usable trace. With `columns`, as for `--columns`, it is a table of
+   * jobs, and is stored in the native format.
    * @throws NbosError request-invalid for a bad name, file-exists; TooLarge
    */
-  async upload(name: string, body: ReadableStream | null): Promise<TraceCheck> {
+  async upload(name: string, body: ReadableStream | null, columns?: string): Promise<TraceCheck> {
     const { traceBytes } = this.#options.limits;
-    return this.#add(name, async (part) => {
-      let bytes = 0;
-      const counted = async function* (source: AsyncIterable<Uint8Array>) {
-        for await (const chunk of source) {
-          bytes += chunk.length;
-          if (bytes > traceBytes) throw new TooLarge();
-          yield chunk;
-        }
-      };
-      const source = body === null ? Readable.from([]) : Readable.fromWeb(body);
-      await pipeline(source, counted, createWriteStream(part, { flags: 'wx', mode: 0o600 }));
-    });
+    return this.#add(
+      name,
+      async (part) => {
+        let bytes = 0;
+        const counted = async function* (source: AsyncIterable<Uint8Array>) {
+          for await (const chunk of source) {
+            bytes += chunk.length;
+            if (bytes > traceBytes) throw new TooLarge();
+            yield chunk;
+          }
+        };
+        const source = body === null ? Readable.from([]) : Readable.fromWeb(body);
+        await pipeline(source, counted, createWriteStream(part, { flags: 'wx', mode: 0o600 }));
+      },
+      columns,
+    );
   }
 
   /** Generates a synthetic trace modelled on published ones. */
@@ -94,8 +99,12 @@ export class Traces {
     });
   }
 
-  async #add(name: string, make: (part: string) => Promise<void>): Promise<TraceCheck> {
-    const { own } = this.#options;
+  async #add(
+    name: string,
+    make: (part: string) => Promise<void>,
+    columns?: string,
+  ): Promise<TraceCheck> {
+    const { own, program, limits } = this.#options;
     if (!NAME.test(name))
       throw new NbosError(
         'request-invalid',
@@ -108,34 +117,47 @@ export class Traces {
     await mkdir(own, { recursive: true, mode: 0o700 });
     // Keep the name at the end, because some formats are detected by their extension.
     const part = join(own, `${PART}${process.pid}-${++this.#parts}-${name}`);
+    const native = `${part}.native`;
+    const flags = columns === undefined ? [] : [`--columns=${columns}`];
     try {
       await make(part);
-      const check = await this.#checked(part);
+      const check = await this.#checked(part, flags);
       if (!check.usable) return check;
+      if (columns !== undefined)
+        await program.output(
+          ['trace', 'import', part, ...flags, '--out', native],
+          limits.traceCheckMs,
+        );
       await rm(join(own, name), { recursive: true, force: true });
-      await rename(part, join(own, name));
+      await rename(columns === undefined ? part : native, join(own, name));
       await this.#forgetOldest();
       return check;
     } finally {
-      await rm(part, { recursive: true, force: true });
+      for (const each of [part, native]) await rm(each, { recursive: true, force: true });
     }
   }
 
-  async #checked(path: string): Promise<TraceCheck> {
+  async #checked(path: string, flags: readonly string[] = []): Promise<TraceCheck> {
     const { program, cluster, limits } = this.#options;
     const { hosts, gpusPerHost } = cluster();
     const against = ['--hosts', hosts, '--gpus-per-host', gpusPerHost].map(String);
     // Oversized cells and missing GPU types do not make a trace unusable: the admin chooses
     // `oversize` when starting a workload, and replays ask for no GPU type.
-    const words = ['trace', 'check', path, '--json', '--oversize', 'clip', ...against];
+    const words = ['trace', 'check', path, '--json', '--oversize', 'clip', ...against, ...flags];
     const said = JSON.parse(await program.output(words, limits.traceCheckMs)) as Checked;
     const { sessions, cells, hours } = said;
     const findings = said.findings.filter(({ code }) => code !== 'gpu-type-missing');
     const usable = findings.every(({ severity }) => severity !== 'error');
     // Do not reveal the gateway's paths.
-    const told = findings.map(({ severity, message, count, first }) => {
+    const told = findings.map(({ severity, message, hint, count, first }) => {
       const bare = (text: string): string => text.replaceAll(path, 'the file');
-      return { severity, message: bare(message), count, first: bare(first) };
+      return {
+        severity,
+        message: bare(message),
+        ...(hint && { hint: bare(hint) }),
+        count,
+        first: bare(first),
+      };
     });
     return { usable, sessions, cells, hours, findings: told };
   }

@@ -3,6 +3,7 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { RUN_FILE } from '../../../traces/runs/run-folder.ts';
 import type {
   ChangeWorkload,
   Outcome,
@@ -87,10 +88,17 @@ export class Workloads {
     return { ...workload, rows, files: this.#filesOf(name) };
   }
 
-  /** A finished workload's files. There are none if `nbos replay` has written them elsewhere. */
+  /** The folder of an ended workload's results. There is none if `nbos replay` has put them elsewhere. */
+  #runOf(name: string): string | undefined {
+    if (isActive(this.#known(name).workload)) return undefined;
+    return ['run', 'run-partial']
+      .map((folder) => join(this.#records.folderOf(name), folder))
+      .find((folder) => existsSync(join(folder, RUN_FILE)));
+  }
+
   #filesOf(name: string): string[] {
-    const run = join(this.#records.folderOf(name), 'run');
-    if (this.#known(name).workload.state !== 'done' || !existsSync(run)) return [];
+    const run = this.#runOf(name);
+    if (run === undefined) return [];
     return [REPORT_FILE, ...readdirSync(run).filter((file) => file.endsWith('.csv'))];
   }
 
@@ -104,9 +112,9 @@ export class Workloads {
       throw new NbosError(
         'file-not-found',
         `the workload "${name}" has no file "${file}"`,
-        files.length === 0 ? 'Only a finished one has files.' : `There is ${files.join(', ')}.`,
+        files.length === 0 ? 'Only one that has ended has files.' : `There is ${files.join(', ')}.`,
       );
-    const run = join(this.#records.folderOf(name), 'run');
+    const run = this.#runOf(name)!;
     const { program, limits } = this.#options;
     if (!existsSync(join(run, file))) await program.output(['report', run], limits.traceCheckMs);
     return join(run, file);

@@ -91,6 +91,7 @@ test('a course link names a repository and a visible folder of the user', () => 
 
 test('a login leads only to pages of the gateway, and without a token', () => {
   assert.is(pageAfterLogin('/git-pull?repo=a&token=b'), '/git-pull?repo=a');
+  assert.is(pageAfterLogin('/?at=5&token=b&notebook=a&x=1'), '/?at=5&notebook=a');
   assert.is(pageAfterLogin('//example.org/lab'), '/lab');
   assert.is(pageAfterLogin('/nbos/apps/ticket?path=/proxy/6006/x'), '/proxy/6006/');
   for (const path of ['', '//example.org', '/nbos/apps/ticket?path=//example.org'])

@@ -91,4 +91,18 @@ test('rows and GPUs are drawn by the time of the workload, with room for a late 
   assert.equal(progress.sessions, { total: 2, open: 0 });
 });
 
+test('Progress.played does not pass a cell that has not ended, or the end of the trace', () => {
+  const clock = { ms: 5, at: () => clock.ms };
+  const step = { ...cell, thinkMs: 10, durationMs: 20 };
+  const session = { ...sessionNamed('a'), openAtMs: 1, cells: [step, step] };
+  const progress = new Progress([session], 100, clock);
+  assert.is(progress.played().ms, 5);
+  clock.ms = 5_000;
+  assert.is(progress.played().ms, 31);
+  progress.cellEnded(session, 'ok');
+  assert.is(progress.played().ms, 61);
+  progress.cellEnded(session, 'error');
+  assert.equal(progress.played(), { ms: 100, totalMs: 100 });
+});
+
 test.run();

@@ -1,11 +1,12 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Page, Route } from 'playwright-core';
+import type { Page, Route, WebSocket } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
 import { PROJECT_ROOT, testWithPart } from '../../skip.ts';
 import { missingChromium } from '../../support/chromium.ts';
+import { NotebookClient } from '../e2e/notebook-client.ts';
 import { missingNginx } from '../site/nginx.ts';
 import { choose, kernelIsIdle, typeInTerminal } from './lab-page.ts';
 import { DEBIAN_PYTHON, missingDebianJupyter } from './python.ts';
@@ -591,6 +592,34 @@ check(
   },
   'lab-latest',
 );
+
+check('signing out disconnects the terminals and kernels of that browser alone', async () => {
+  const bob = await site.signIn('bob', 'lab/workspaces/leaving');
+  const sockets: WebSocket[] = [];
+  bob.on('websocket', (socket) => /terminals|channels/.test(socket.url()) && sockets.push(socket));
+  put('bob/leaving.ipynb', notebookOf(['pass']));
+  await bob.goto(`${site.url}/lab/workspaces/leaving/tree/bob/leaving.ipynb`);
+  await kernelIsIdle(bob, WAIT_MS);
+  await choose(bob, 'File', 'New', 'Terminal');
+  await typeInTerminal(bob, `touch ${site.work}/bob/before`);
+  await appears('bob/before');
+  const { kernels } = await site.system.status();
+  const { id } = kernels.find(({ path }) => path.endsWith('leaving.ipynb'))!;
+  const program = await NotebookClient.open(site.system.url, site.tokens['bob']!, id);
+  site.system.clients.push(program);
+  const home = await bob.context().newPage();
+  await home.goto(`${site.url}/`);
+  await home.getByRole('button', { name: 'Sign out' }).click();
+  await bob.bringToFront();
+  await bob.getByText('You are signed out').waitFor();
+  await site.system.until('no socket is open', async () =>
+    sockets.every((each) => each.isClosed()),
+  );
+  await typeInTerminal(bob, `touch ${site.work}/bob/after`);
+  await program.run('pass');
+  assert.not.ok(existsSync(join(site.work, 'bob/after')));
+  await bob.context().close();
+});
 
 /** The checks, with the JupyterLab of this part of `.ci/install`. The latest is behind nginx. */
 export function servedLabSuite(part: string) {
