@@ -40,7 +40,10 @@ export async function ask<T>(path: string, method = 'GET', body?: unknown): Prom
     hint = reason ?? '',
     code = '',
   } = Object(answer) as RefusalBody;
-  throw new Refused(`${message}${hint === '' ? '' : `. ${hint}`}`, code);
+  throw new Refused(
+    [message, hint].filter(Boolean).join(message.includes('\n') ? '\n' : '. '),
+    code,
+  );
 }
 
 interface RefusalBody {

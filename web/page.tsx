@@ -108,7 +108,7 @@ export function Page() {
       ) : isHome ? (
         <Home status={told} hosts={hosts} usage={usage} notebooks={notebooks} />
       ) : (
-        <main>
+        <main aria-busy={moment.value !== undefined && now?.isPast !== true}>
           <Health
             hosts={hosts}
             notebooks={notebooks}
@@ -124,6 +124,7 @@ export function Page() {
           <div class="column">
             {!now?.unrecorded.includes('hosts') && <Cluster hosts={hosts} usage={usage} />}
             <Time hasWhatIf={told?.user?.admin !== false} />
+            <Waits seesAll={told?.user?.admin !== false} />
             {!now?.unrecorded.includes('notebooks') && (
               <Notebooks rows={notebooks} isPast={isPast} />
             )}
@@ -142,7 +143,6 @@ export function Page() {
                 ])
               }
             />
-            <Waits seesAll={told?.user?.admin !== false} />
           </div>
           <Workloads />
         </main>

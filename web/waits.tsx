@@ -1,3 +1,4 @@
+import { useState } from 'preact/hooks';
 import { reasonText } from '../core/reasons.ts';
 import { addressOf, linkTo, page, RANGES } from './address.ts';
 import type { Wait } from './model/chart.ts';
@@ -6,24 +7,39 @@ import type { CellView } from './model/view.ts';
 import { momentText } from './moments.ts';
 import { nameOf, STEP_WORDS, timeText } from './words.ts';
 
+/** Rows shown at first. More would push the notebooks down. */
+const FEW = 5;
 /** Reasons which say that GPUs were there, and so explain no wait. */
 const AT_ONCE: readonly string[] = ['immediate', 'executor-reused', 'prewarmed', 'needed-gpus'];
 
 /** The longest waits in the chart's time range. Each leads to its moment, notebook and cell. */
 export function Waits({ seesAll }: { seesAll: boolean }) {
   const { waits, isLoading } = chart.value ?? { waits: [], isLoading: true };
+  const [isWhole, setWhole] = useState(false);
+  const shown = isWhole ? waits : waits.slice(0, FEW);
   return (
-    <section class="waits" aria-labelledby="waits">
+    <section class="waits listing" aria-labelledby="waits">
       <h2 id="waits">{seesAll ? 'Longest waits' : 'Your longest waits'}</h2>
-      <p class="help">Delays and suspensions, in the time range of the chart.</p>
-      {waits.length === 0 && (
-        <p class="empty">{isLoading ? 'Loading …' : 'No cell waited for a second or more.'}</p>
+      <p class="help">
+        {waits.length > 0 &&
+          'Delays and suspensions in the chart’s time range. Click one to go there.'}
+        {waits.length === 0 &&
+          (isLoading ? 'Loading …' : 'No cell waited a second in the chart’s time range.')}
+      </p>
+      {waits.length > 0 && (
+        <table>
+          <tbody>
+            {shown.map((wait) => (
+              <Row key={`${wait.id} ${wait.cell.submittedAt} ${wait.cell.cell}`} {...wait} />
+            ))}
+          </tbody>
+        </table>
       )}
-      <ol>
-        {waits.map((wait) => (
-          <Row key={`${wait.id} ${wait.cell.submittedAt} ${wait.cell.cell}`} {...wait} />
-        ))}
-      </ol>
+      {waits.length > FEW && (
+        <button type="button" class="more" onClick={() => setWhole(!isWhole)}>
+          Show {isWhole ? FEW : waits.length}
+        </button>
+      )}
     </section>
   );
 }
@@ -35,18 +51,19 @@ function Row(wait: Wait) {
   const href = addressOf({ page: page.value, at, range, notebook: id, cell: cell.cell });
   const isChosen = chosen.value === id && chosenCell.value === cell.cell;
   return (
-    <li class={isChosen ? 'marked' : ''}>
-      <b>{timeText(waitedMs)}</b>
-      <span>
+    <tr class={isChosen ? 'marked' : ''}>
+      <td>
+        <b>{timeText(waitedMs)}</b>
+        {cell.status === 'waiting' && <small>so far</small>}
+      </td>
+      <td>
         <a {...linkTo(href)}>
           {user === '' || name.startsWith(user) ? name : `${user}: ${name}`}, cell {cell.cell}
         </a>
         <small>{whyText(cell)}</small>
-        <small>
-          {cell.status === 'waiting' ? 'still waiting at' : 'until'} {momentText(at)}
-        </small>
-      </span>
-    </li>
+      </td>
+      <td class="minor help">{momentText(at)}</td>
+    </tr>
   );
 }
 

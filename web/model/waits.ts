@@ -7,6 +7,7 @@ import { ClusterDelays, type Resumption, type Stretch, startOf } from './lines.t
 const MAX_WAITS = 10;
 /** Nobody looks for a shorter wait. */
 const MIN_WAIT_MS = 1_000;
+const ON_HOST = [STEP.state_read, STEP.election, STEP.device_load];
 
 interface Found {
   readonly stretch: Stretch;
@@ -67,7 +68,9 @@ function lastMomentOf(found: Found, resumptions: readonly Resumption[]): number 
   if (stretch.resumptions === undefined) return firstAt + waitedMs - 1;
   const end = row.endedAt === -1 ? stretch.samples.at(-1)!.at : row.endedAt;
   const pauses = [...resumptions, { at: end, suspendedMs: row.steps[STEP.suspended]! }];
-  let longest = { at: firstAt + delayMs, ms: delayMs };
+  // The scheduler counts a cell as running while its host prepares it.
+  const queuedMs = ON_HOST.reduce((ms, step) => ms - row.steps[step]!, delayMs);
+  let longest = { at: firstAt + (queuedMs >= MIN_WAIT_MS ? queuedMs : delayMs), ms: delayMs };
   for (const [index, { at, suspendedMs }] of pauses.entries()) {
     const ms = suspendedMs - (pauses[index - 1]?.suspendedMs ?? 0);
     if (ms > longest.ms) longest = { at, ms };

@@ -161,7 +161,7 @@ check(
       .getByRole('region', { name: 'Jobs', exact: true })
       .getByRole('row', { name: /bob failed/ });
     await pressByKeyboard(row.getByRole('button'));
-    const [{ id, exitCode }] = await printed<[JobStatus]>('jobs', '--all');
+    const [{ id, exitCode }] = await printed<[JobStatus]>('jobs');
     const panel = admin.getByRole('region', { name: `Job ${id} of bob` });
     await panel.getByText(`failed with exit code ${exitCode}`).waitFor();
     await panel.locator('pre').getByText('no such data').waitFor();

@@ -14,8 +14,8 @@ export async function checkLayouts(page: Page, name: string): Promise<void> {
     [820, 'dark'],
     [1_280, 'light'],
   ] as const) {
-    await page.setViewportSize({ width, height: 800 });
     await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 800 });
     await page.waitForFunction(`document.documentElement.scrollWidth <= ${width}`);
     const fullPage = (await page.locator('dialog, .notebook').count()) === 0;
     if (folder) await page.screenshot({ path: join(folder, `${name}-${width}.png`), fullPage });

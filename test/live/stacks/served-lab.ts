@@ -606,7 +606,6 @@ check('signing out disconnects the terminals and kernels of that browser alone',
   const { kernels } = await site.system.status();
   const { id } = kernels.find(({ path }) => path.endsWith('leaving.ipynb'))!;
   const program = await NotebookClient.open(site.system.url, site.tokens['bob']!, id);
-  site.system.clients.push(program);
   const home = await bob.context().newPage();
   await home.goto(`${site.url}/`);
   await home.getByRole('button', { name: 'Sign out' }).click();
@@ -617,6 +616,7 @@ check('signing out disconnects the terminals and kernels of that browser alone',
   );
   await typeInTerminal(bob, `touch ${site.work}/bob/after`);
   await program.run('pass');
+  program.close();
   assert.not.ok(existsSync(join(site.work, 'bob/after')));
   await bob.context().close();
 });

@@ -13,7 +13,7 @@ import { launchChromium, missingChromium } from '../../support/chromium.ts';
 import { checkLayouts, pressByKeyboard, untilInView } from './dashboard-page.ts';
 
 const test = suite('the viewer');
-type Cell = Record<'session' | 'cell' | 'submit_ms' | 'delay_ms' | 'suspended_ms', string>;
+type Cell = Record<'session_id' | 'cell_index' | 'submit_ms' | 'delay_ms' | 'suspended_ms', string>;
 const waitOf = (cell: Cell): number => Number(cell.delay_ms) + Number(cell.suspended_ms);
 
 async function serve(dir: string, port: number) {
@@ -39,7 +39,7 @@ testWithPart(
         '1',
       ];
       works(['trace', 'synthesize', ...lesson, '--out', 'trace', '--quiet'], dir);
-      const site = ['--policy', 'shared', '--hosts', '1', '--gpus-per-host', '2', '--fixed'];
+      const site = ['--policy', 'shared', '--hosts', '1', '--gpus-per-host', '1', '--fixed'];
       works(['simulate', '--trace', 'trace', ...site, '--out', 'run', '--quiet'], dir);
       const cells: Cell[] = parse(readFileSync(join(dir, 'run/cells.csv')), { columns: true });
       const longest = cells.toSorted((a, b) => waitOf(b) - waitOf(a)).slice(0, 10);
@@ -52,13 +52,14 @@ testWithPart(
         await page.waitForURL(/at=\d+$/);
         const busiest = page.url();
         const waits = page.getByRole('region', { name: 'Longest waits' });
+        await waits.getByRole('button', { name: 'Show 10' }).click();
         assert.equal(
           await waits.locator('b').allInnerTexts(),
           longest.map((cell) => timeText(waitOf(cell))),
         );
         await checkLayouts(page, 'viewer');
 
-        const isShown = async ({ session, cell }: Cell): Promise<void> => {
+        const isShown = async ({ session_id: session, cell_index: cell }: Cell): Promise<void> => {
           const details = page
             .getByRole('region', { name: session, exact: true })
             .locator('details[open]');
@@ -68,16 +69,17 @@ testWithPart(
             .getByText(/waiting|suspended/i)
             .waitFor();
         };
-        const linkOf = ({ session, cell }: Cell) =>
+        const linkOf = ({ session_id: session, cell_index: cell }: Cell) =>
           waits.getByRole('link', { name: new RegExp(`${session}, cell ${cell}$`) });
         for (const cell of longest.toReversed()) {
           await linkOf(cell).click();
           await isShown(cell);
-          await page.waitForURL(new RegExp(`notebook=${cell.session}&cell=${cell.cell}$`));
+          await page.waitForURL(new RegExp(`notebook=${cell.session_id}&cell=${cell.cell_index}$`));
         }
         await checkLayouts(page, 'wait');
         await page.goBack();
         await isShown(longest[1]!);
+        await page.locator('.notebook').press('Escape');
         await pressByKeyboard(linkOf(longest[0]!));
         await page.getByLabel('10 minutes').check();
         await page.waitForURL(/range=10min/);
@@ -96,10 +98,10 @@ testWithPart(
           'the range lies around the moment',
         );
 
-        const own = cells.filter(({ session }) => session === longest[0]!.session);
+        const own = cells.filter(({ session_id: session }) => session === longest[0]!.session_id);
         const last = Number(own.at(-1)!.submit_ms);
         await page.goto(
-          new URL(`?at=${last + 1}&range=10min&notebook=${own[0]!.session}`, link).href,
+          new URL(`?at=${last + 1}&range=10min&notebook=${own[0]!.session_id}`, link).href,
         );
         await page
           .locator('.cell')
@@ -107,7 +109,7 @@ testWithPart(
           .waitFor();
         assert.equal(
           await page.locator('.cell .number').allInnerTexts(),
-          own.map(({ cell }) => `cell ${cell}`).reverse(),
+          own.map(({ cell_index: cell }) => `cell ${cell}`).reverse(),
         );
 
         const stranger = await browser.newPage();
