@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { minBy } from '../core/min-by.ts';
 import { readMemoryCourse } from '../experiments/report/memory-course.ts';
+import { untilTrue } from './live/stacks/dashboard-page.ts';
 import { PROJECT_ROOT } from './skip.ts';
 import { launchChromium } from './support/chromium.ts';
 
@@ -28,7 +29,7 @@ try {
   await section.screenshot({ path: join(PROJECT_ROOT, 'docs/dashboard.png') });
   await page.setViewportSize({ width: 1_400, height: 1_080 });
   // The chart draws itself again for the new width.
-  await page.waitForFunction("document.querySelector('.uplot').clientWidth < 900");
+  await untilTrue(page, "document.querySelector('.uplot').clientWidth < 900");
   await page.screenshot({ path: join(PROJECT_ROOT, 'web/page.png'), scale: 'css' });
 } finally {
   await browser.close();

@@ -73,16 +73,20 @@ export function Page() {
           </span>
         )}
         {isDashboard && !isAdmin && <span class="help">who is on the GPUs, and who waits</span>}
-        <span class="help who">
-          {told?.user !== undefined &&
-            `${told.user.id}${told.user.admin ? ' (sees all notebooks)' : ''}`}{' '}
-          {told?.hasAccount === true && <a href="nbos/account">Connect JupyterLab, or sign out</a>}
-        </span>
-        {told?.user !== undefined && told.hasAccount !== true && (
-          <form method="post" action="nbos/sign-out">
-            <button type="submit">Sign out</button>
-          </form>
-        )}
+        <div class="who">
+          <span class="help">
+            {told?.user !== undefined &&
+              `${told.user.id}${told.user.admin ? ' (sees all notebooks)' : ''}`}{' '}
+            {told?.hasAccount === true && (
+              <a href="nbos/account">Connect JupyterLab, or sign out</a>
+            )}
+          </span>
+          {told?.user !== undefined && told.hasAccount !== true && (
+            <form method="post" action="nbos/sign-out">
+              <button type="submit">Sign out</button>
+            </form>
+          )}
+        </div>
       </header>
       <p role="status" class={wrong === '' ? 'hidden' : 'trouble'}>
         {wrong}

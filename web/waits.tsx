@@ -67,8 +67,10 @@ function Row(wait: Wait) {
   );
 }
 
-function whyText({ reason, steps }: CellView): string {
-  if (!AT_ONCE.includes(reason)) return reasonText(reason);
+function whyText({ status, reason, steps }: CellView): string {
+  // The reason of a cell without a result says why it ended, not why it waited.
+  const hasEndedEarly = status === 'aborted' || status === 'rejected';
+  if (!hasEndedEarly && !AT_ONCE.includes(reason)) return reasonText(reason);
   const waits = steps.filter(({ step }) => ['wait', 'prepare'].includes(STEP_WORDS[step][0]));
   return STEP_WORDS[waits.toSorted((a, b) => b.ms - a.ms)[0]!.step][1];
 }

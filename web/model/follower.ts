@@ -1,7 +1,7 @@
 import { NbosError } from '../../core/errors.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
 import type { WhatIfBasis } from '../../sim/recorded/what-if-basis.ts';
-import { defaultSpanMs, type WhatIf, type WhatIfAnswer } from './chart.ts';
+import { defaultSpanMs, type Wait, type WhatIf, type WhatIfAnswer } from './chart.ts';
 import { withEarlierCells } from './earlier-cells.ts';
 import { linesOf, type Stretch } from './lines.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
@@ -60,6 +60,7 @@ export class Follower {
   #untilMs: number | undefined;
   /** when the selected notebook was opened, in ms since the epoch */
   #openedAt = Number.POSITIVE_INFINITY;
+  #waits: readonly Wait[] = [];
   #isLoading = false;
   #isBuildingView = false;
   #changedAt = 0;
@@ -177,7 +178,8 @@ export class Follower {
       this.#keepMomentInRange(part);
       await this.#showPast(part);
     }
-    if (now - this.#chartedAt >= CHART_MS) this.#draw(now);
+    const isStale = !this.#isOver && now - this.#chartedAt >= CHART_MS;
+    if (isStale || this.#chartedAt === Number.NEGATIVE_INFINITY) this.#draw(now);
     if (this.#isLacking) void this.#load();
   }
 
@@ -230,10 +232,10 @@ export class Follower {
     if (this.#live === undefined) return;
     const { stretches, fromMs, untilMs } = this.#shown(this.#live);
     const chart = linesOf(stretches, fromMs, untilMs);
-    const waits = longestWaits(stretches, fromMs, untilMs);
+    if (!this.#isLoading) this.#waits = longestWaits(stretches, fromMs, untilMs);
     const reachesEnd = this.#untilMs === undefined;
     const isLoading = this.#isLoading || this.#isLacking;
-    this.#options.notify({ chart: { ...chart, waits, reachesEnd, isLoading } });
+    this.#options.notify({ chart: { ...chart, waits: this.#waits, reachesEnd, isLoading } });
   }
 
   /** All loaded chart data, and the time range to draw. */

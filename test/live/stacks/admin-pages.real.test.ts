@@ -14,6 +14,7 @@ import {
   downloadedBy,
   pressByKeyboard,
   untilInView,
+  untilTrue,
 } from './dashboard-page.ts';
 import { logIn } from './lab-page.ts';
 
@@ -179,9 +180,7 @@ check(
       box.scrollTop = 0;
       return box.textContent.length;
     });
-    await ann.waitForFunction(
-      `document.querySelector('.notebook pre').textContent.length > ${length}`,
-    );
+    await untilTrue(ann, `document.querySelector('.notebook pre').textContent.length > ${length}`);
     assert.is(await log.evaluate((box) => box.scrollTop), 0);
     await ann.getByRole('button', { name: 'Cancel' }).click();
   },

@@ -1,9 +1,21 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Locator, Page } from 'playwright-core';
 import * as assert from 'uvu/assert';
+import { WAIT_MS } from '../e2e/notebook-client.ts';
 
 const MAX_TABS = 100;
+const POLL_MS = 50;
+
+/** Waits for an expression. The page's policy forbids the `eval` that `waitForFunction` needs. */
+export async function untilTrue(page: Page, expression: string): Promise<void> {
+  const late = performance.now() + WAIT_MS;
+  while (!(await page.evaluate(expression))) {
+    assert.ok(performance.now() < late, expression);
+    await sleep(POLL_MS);
+  }
+}
 
 /** Asserts that the page fits three widths. NBOS_PICTURES names a folder for screenshots. */
 export async function checkLayouts(page: Page, name: string): Promise<void> {
@@ -16,7 +28,7 @@ export async function checkLayouts(page: Page, name: string): Promise<void> {
   ] as const) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 800 });
-    await page.waitForFunction(`document.documentElement.scrollWidth <= ${width}`);
+    await untilTrue(page, `document.documentElement.scrollWidth <= ${width}`);
     const fullPage = (await page.locator('dialog, .notebook').count()) === 0;
     if (folder) await page.screenshot({ path: join(folder, `${name}-${width}.png`), fullPage });
   }

@@ -10,7 +10,7 @@ import { timeText } from '../../../web/words.ts';
 import { inFolder, start, works } from '../../cli/nbos.ts';
 import { testWithPart } from '../../skip.ts';
 import { launchChromium, missingChromium } from '../../support/chromium.ts';
-import { checkLayouts, pressByKeyboard, untilInView } from './dashboard-page.ts';
+import { checkLayouts, pressByKeyboard, untilInView, untilTrue } from './dashboard-page.ts';
 
 const test = suite('the viewer');
 type Cell = Record<'session_id' | 'cell_index' | 'submit_ms' | 'delay_ms' | 'suspended_ms', string>;
@@ -87,15 +87,11 @@ testWithPart(
         await page.reload();
         await isShown(longest[0]!);
         assert.ok(await page.getByLabel('10 minutes').isChecked());
-        const slider = page.getByRole('slider');
-        const [from, until] = [
-          Number(await slider.getAttribute('min')),
-          Number(await slider.getAttribute('max')),
-        ];
-        const at = Number(new URL(link).searchParams.get('at'));
-        assert.ok(
-          from < at && at < until && until - from <= 600_000,
-          'the range lies around the moment',
+        const at = new URL(link).searchParams.get('at');
+        await untilTrue(
+          page,
+          `(({ min, max }) => min < ${at} && ${at} < max && max - min <= 600000)(
+        document.querySelector('.timebar input') ?? {})`,
         );
 
         const own = cells.filter(({ session_id: session }) => session === longest[0]!.session_id);
