@@ -69,6 +69,8 @@ export class Dispatcher {
     'save-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).save(),
     'flush-replica': ({ kernel, member }) => this.#deps.replicas.get(kernel, member).flush(),
     'fork-replica': (request) => this.#deps.replicas.fork(request),
+    'lend-variables': ({ kernel, member, cell, state }) =>
+      void this.#deps.replicas.get(kernel, member).borrow(cell, state),
     propose: ({ kernel, entries }) => this.#deps.replicas.get(kernel).propose(entries),
     'change-members': ({ kernel, add, remove }) =>
       this.#deps.replicas.get(kernel).changeMembers(add, remove),

@@ -10,6 +10,7 @@ import type {
   ForkSource,
   KernelPosition,
   KernelReport,
+  LentState,
   MemberAddress,
   ResumeAnswer,
   SaveAnswer,
@@ -191,6 +192,8 @@ export interface Replica {
   freeGpus?(): Promise<void>;
   /** The state for a fork of this kernel. Its blobs are on this host when this resolves. */
   fork(source: ForkSource): Promise<ForkedState>;
+  /** Keeps another notebook's variables for the `%restore` in this cell. */
+  borrow(cell: number, state: LentState): void;
   /**
    * Loads this standby's copies of variables and returns their fingerprints, for comparison with
    * the originals. Undefined if the replica has no process that could load them.

@@ -43,6 +43,7 @@ import { type ArchivedFile, ArchivedKernels } from './kernel-control/archived.ts
 import { forkKernel } from './kernel-control/forks.ts';
 import { Homes, type HomesFile } from './kernel-control/homes.ts';
 import { Kernels, type KernelsOptions } from './kernel-control/kernels.ts';
+import { lendVariables } from './kernel-control/lending.ts';
 import { LifecycleRunner } from './kernel-control/lifecycle-runner.ts';
 import {
   NotebookRequests,
@@ -287,11 +288,13 @@ export class ControlPlane {
       prompts: this.prompts,
       archived,
     };
-    const cells = new Cells({
+    const cells: Cells = new Cells({
       ...low,
       allowance,
       notices: this.waiting,
       moveEveryCell: () => this.moveEveryCell,
+      lendVariables: (...asked): Promise<void> =>
+        lendVariables({ ...parts, kernels: this.kernels }, ...asked),
     });
     this.#cells = cells;
     this.#gpuReturns = new GpuReturns({ ...low, cells, allowance });

@@ -196,6 +196,8 @@ export interface SubmitEntry {
   submittedAt: number;
   /** Number of the unfinished cell behind which this one was queued, if any. */
   behind?: number;
+  /** Set for a command such as `%undo` if a cell of a user was unfinished when it was submitted. */
+  followsCell?: true;
   need: Readonly<ResourceVector>;
   /**
    * The cell may be started without GPUs, and its executor then yields if it can reach one. Before

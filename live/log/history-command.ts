@@ -1,20 +1,17 @@
 /**
- * A parsed `%undo`, `%states` or `%keep` cell. These commands work on the kernel's Raft log, so the
- * host's agent runs them instead of the Python process, and they get no GPU.
+ * A parsed `%undo`, `%restore`, `%states` or `%keep` cell. These work on the kernel's Raft log, so
+ * the host's agent runs them instead of the Python process, and they get no GPU.
  */
 export interface HistoryCommand {
-  readonly name: 'undo' | 'states' | 'keep';
+  readonly name: 'undo' | 'restore' | 'states' | 'keep';
   readonly words: readonly string[];
 }
 
-export const HISTORY_MAGIC = /^%(undo|states|keep)(?=$|[\s?])([^#]*)/;
-/**
- * A cheap pre-check for cells that may contain `%undo`, `%states` or `%keep`. It works on a cell's
- * code and on the unparsed JSON of an execute_request.
- */
-export const MAY_BE_COMMAND = /%(undo|states|keep)/;
+export const HISTORY_MAGIC = /^%(undo|restore|states|keep)(?=$|[\s?])([^#]*)/;
+/** A cheap pre-check, which works on a cell's code and on the JSON of an execute_request. */
+export const MAY_BE_COMMAND = /%(undo|restore|states|keep)/;
 
-/** Parses a cell that has only `%undo`, `%states` or `%keep` and comments. Undefined for others. */
+/** Parses a cell that has only one such command and comments. Undefined for others. */
 export function historyCommandOf(code: string): HistoryCommand | undefined {
   if (!MAY_BE_COMMAND.test(code)) return undefined;
   const lines = code
@@ -24,4 +21,28 @@ export function historyCommandOf(code: string): HistoryCommand | undefined {
   const found = lines.length === 1 ? HISTORY_MAGIC.exec(lines[0]!) : null;
   if (found === null) return undefined;
   return { name: found[1] as HistoryCommand['name'], words: found[2]!.match(/\S+/g) ?? [] };
+}
+
+/** The arguments of `%restore NAMES from SOURCE`. */
+export interface RestoreArguments {
+  readonly names: readonly string[];
+  /** A cell's number, a state's name or a notebook's path. */
+  readonly source: string;
+  readonly isNotebook: boolean;
+}
+
+/** Undefined if the command is no `%restore`, or lacks its names or its source. */
+export function restoreArgumentsOf({ name, words }: HistoryCommand): RestoreArguments | undefined {
+  const given = words.filter((word) => word !== '--force');
+  const at = given.indexOf('from');
+  const names = given
+    .slice(0, at)
+    .join(' ')
+    .match(/[^\s,]+/g);
+  const source = given
+    .slice(at + 1)
+    .join(' ')
+    .replace(/^(["'])(.*)\1$/, '$2');
+  if (name !== 'restore' || at < 1 || names === null || source === '') return undefined;
+  return { names, source, isNotebook: source.endsWith('.ipynb') };
 }

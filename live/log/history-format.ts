@@ -1,4 +1,5 @@
 import { refuseNewer } from '../files/format-version.ts';
+import { type CellSender, SENDER_KINDS } from './cell-sender.ts';
 import type { Delta, HistoryLimits, Unit } from './entries.ts';
 import { isDelta, isHistoryLimits } from './entry-shapes.ts';
 import { areAll, hasShape, isCount, isText, optional } from './value-checks.ts';
@@ -17,6 +18,8 @@ export interface Origin {
   readonly code: string;
   /** The first few variables that the cell created, changed or deleted. */
   readonly changed: readonly string[];
+  /** Absent in states from releases up to 0.8.0. */
+  readonly sender?: CellSender;
 }
 
 /**
@@ -51,7 +54,16 @@ export interface StoredHistory {
   readonly states: readonly (StateLabel & { readonly back: Delta })[];
 }
 
-const ORIGIN = { count: isCount, code: isText, changed: (all: unknown) => areAll(all, isText) };
+const SENDER = {
+  kind: (kind: unknown) => SENDER_KINDS.some((each) => each === kind),
+  session: isText,
+};
+const ORIGIN = {
+  count: isCount,
+  code: isText,
+  changed: (all: unknown) => areAll(all, isText),
+  sender: optional((sender) => hasShape(sender, SENDER)),
+};
 const STATE = {
   ...ORIGIN,
   last: Number.isSafeInteger,

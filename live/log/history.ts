@@ -1,4 +1,5 @@
 import { BlobCounts } from './blob-counts.ts';
+import { senderOf } from './cell-sender.ts';
 import { filesOf, isVariable } from './delta.ts';
 import {
   type Delta,
@@ -108,7 +109,8 @@ export class History {
     if (this.limits.states === 0 || count <= this.head.count) return;
     const nextCellId = textField(submit.metadata, 'cellId').slice(0, CELL_ID_CHARS);
     this.#push({ ...this.head, last: count - 1, nextCellId }, condition);
-    this.head = { count, code: firstLine(textField(submit.content, 'code')), changed: [] };
+    const code = firstLine(textField(submit.content, 'code'));
+    this.head = { count, code, changed: [], sender: senderOf(submit) };
   }
 
   /** Keeps the current state under a name, in place of any state that had this name. */

@@ -198,6 +198,14 @@ export class KernelLog {
     return this.running !== undefined && !UNCOUNTED.test(this.running.submit.content);
   }
 
+  /** Whether a cell of this session waits to run. Silent requests do not count. */
+  hasCellsQueuedBy(session: string): boolean {
+    return [...this.open.values()].some(
+      ({ submit, start }) =>
+        !start && submit.session === session && !UNCOUNTED.test(submit.content),
+    );
+  }
+
   /** Queues a cell. Returns false if the request is a duplicate or its cell number is not new. */
   #submit(entry: SubmitEntry): boolean {
     const key = requestKey(entry);

@@ -3,7 +3,8 @@ import type { MemoryClaim } from '../../core/state/gpu.ts';
 import type { GpuWork, KeptGpus } from '../../core/state/kept.ts';
 import type { Grant, GrantRequest, HostEnvironment } from '../grants/grant.ts';
 import type { HostSetup } from '../grants/host-setup.ts';
-import type { Delta, KernelMeta, LogEntry, Unreplicated } from '../log/entries.ts';
+import type { Delta, KernelMeta, LogEntry, Unit, Unreplicated } from '../log/entries.ts';
+import type { Condition } from '../log/history-format.ts';
 import type { PinFields } from '../log/pins.ts';
 import type { AppliedEntry, DecidedCell, HistoryReport, OpenCell } from '../log/summaries.ts';
 import type { ForkAnswer, ForkRequest } from './fork.ts';
@@ -84,6 +85,8 @@ export type GatewayRequest =
       to: string;
       hosts: readonly string[];
     } & ForkSource)
+  /** Gives a replica another notebook's variables, for the `%restore` in the cell that it runs next. */
+  | { t: 'lend-variables'; kernel: string; member: number; cell: number; state: LentState }
   /**
    * Stops a replica's kernel process and Raft member, and deletes their files. `closed` is set if
    * the whole kernel has ended, not just this replica. The only log of a kernel that goes on
@@ -162,6 +165,7 @@ interface Answers {
   /** a report if the process stays because of `keepLevel` */
   'rest-replica': StateReport | undefined;
   'fork-replica': ForkedState;
+  'lend-variables': undefined;
   'restore-replica': RestoreAnswer;
   /** undefined if the store lacks the kernel */
   'stored-kernel': StoredKernel | undefined;
@@ -187,6 +191,16 @@ export type ForkSource = Pick<ForkRequest, 'at' | 'force'>;
 export interface ForkedState extends Pick<ForkAnswer, 'when' | 'lastCell' | 'notes'> {
   delta: Delta;
   count: number;
+  /** What the state lacks, and why. Agents up to 0.8.0 omit it. */
+  condition?: Condition;
+  /** The execution count of the cell that the original is running. */
+  runningCell?: number | undefined;
+}
+
+/** Another notebook's variables. Their blobs are on the hosts of the kernel that borrows them. */
+export interface LentState extends Pick<ForkedState, 'when' | 'runningCell'> {
+  units: readonly Unit[];
+  condition: Condition;
 }
 
 /**

@@ -16,6 +16,7 @@ const FROM_GATEWAY = {
   'save-replica': 'kernel:s member:n',
   'flush-replica': 'kernel:s member:n',
   'fork-replica': 'kernel:s member:n to:s hosts:a',
+  'lend-variables': 'kernel:s member:n cell:n state:o',
   propose: 'kernel:s entries:a',
   'change-members': 'kernel:s',
   'recover-replica': 'kernel:s member:n as:n',

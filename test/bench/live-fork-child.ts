@@ -1,6 +1,6 @@
-/** Runs for live-fork.bench.ts, with `cpu` or on a pretend machine with `cuda`, and prints JSON. */
+/** Runs for live-fork.bench.ts, with `cpu` or on a pretend machine with `cuda`, and writes JSON. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,7 +11,7 @@ import { LONG_HOST_TIMEOUT, System } from '../live/e2e/system.ts';
 import { type BenchResult, costRatio, median } from './bench.ts';
 import { cpuMs, untilQuiet } from './process-tree.ts';
 
-const [python = '', device = ''] = process.argv.slice(2);
+const [python = '', device = '', resultFile = ''] = process.argv.slice(2);
 const ROUNDS = Number(process.env['NBOS_BENCH_ROUNDS'] ?? 3);
 /** An undo hashes the files again whose last check is older than a minute. */
 const STALE_MS = 61_000;
@@ -38,6 +38,11 @@ const CHECK = 'assert model[0].weight.detach().cpu()[0, 0].item() == first';
 const MISTAKE = `
 torch.set_float32_matmul_precision('medium')
 model[0].weight.data.copy_(torch.rand(2048, 2048));`;
+const FROZEN = `import torch
+epoch, model = 0, torch.nn.Module()
+model.base = torch.nn.ParameterList(
+    torch.nn.Parameter(torch.rand(2048, 2048).cuda(), False) for _ in range(64))
+model.adapter = torch.nn.Parameter(torch.zeros(8).cuda(), False)`;
 const PEER = `import time, torch; torch.load('checkpoint.pt'); print(time.process_time() * 1000)`;
 
 const MEASURED = ['fork', 'undo', 'undo a minute later'] as const;
@@ -45,6 +50,10 @@ const MEASURED = ['fork', 'undo', 'undo a minute later'] as const;
 interface Cost {
   waitMs: number;
   cpuMs: number;
+}
+
+function progress(text: string): void {
+  console.error(`  ${device}: ${text}`);
 }
 
 async function run(client: NotebookClient, ...cells: string[]): Promise<string> {
@@ -74,6 +83,7 @@ async function measure(system: System, workspace: string): Promise<BenchResult[]
     return { waitMs: performance.now() - from, cpuMs: cpuMs(pid) - cpuBefore };
   };
   const { id, client } = await system.notebook({ JPY_SESSION_NAME: join(workspace, 'a.ipynb') });
+  progress('building the model');
   await run(client, 'import torch', BUILD, SAVE, CHECK);
   const costs: Record<(typeof MEASURED)[number] | 'peer', Cost[]> = {
     fork: [],
@@ -82,7 +92,6 @@ async function measure(system: System, workspace: string): Promise<BenchResult[]
     peer: [],
   };
   for (let round = 0; round < ROUNDS; round++) {
-    await sleep(STALE_MS);
     let fork = '';
     const forkAndCheck = async (): Promise<void> => {
       const request = { method: 'POST', body: '{"name": "b.ipynb"}' };
@@ -95,12 +104,17 @@ async function measure(system: System, workspace: string): Promise<BenchResult[]
       const said = await run(client, '%undo', CHECK);
       if (!said.includes('new process')) throw new Error(`the process was kept: ${said}`);
     };
-    for (const name of ['undo a minute later', 'undo'] as const) {
-      await run(client, MISTAKE);
-      costs[name].push(await costOf(undoAndCheck));
-    }
+    await run(client, MISTAKE);
+    costs.undo.push(await costOf(undoAndCheck));
     await costOf(async () => costs.peer.push(await peerCost(workspace)));
+    progress(`round ${round + 1} of ${ROUNDS} is done`);
+    if (round < ROUNDS - 1) continue;
+    await run(client, MISTAKE);
+    progress('waiting a minute');
+    await sleep(STALE_MS);
+    costs['undo a minute later'].push(await costOf(undoAndCheck));
   }
+  await system.json(`/api/kernels/${id}?final`, { method: 'DELETE' });
   const middle = (what: keyof typeof costs, field: keyof Cost): number =>
     median(costs[what].map((each) => each[field]));
   return MEASURED.flatMap((what) =>
@@ -116,6 +130,28 @@ async function measure(system: System, workspace: string): Promise<BenchResult[]
   );
 }
 
+/** What a step that changes only an adapter costs beyond a step that does not name the model. */
+async function measureFrozen(system: System): Promise<BenchResult> {
+  const { pid } = (await system.status()).gateway;
+  const { client } = await system.notebook({});
+  progress('loading frozen weights');
+  await run(client, FROZEN, 'epoch');
+  const costOf = async (code: string): Promise<number> => {
+    await untilQuiet(pid);
+    const before = cpuMs(pid);
+    // The second cell waits until the first is saved.
+    await run(client, code, 'epoch');
+    return cpuMs(pid) - before;
+  };
+  const extra: number[] = [];
+  for (let round = 1; round <= ROUNDS; round++) {
+    const step = await costOf(`model.adapter.copy_(torch.full([8], ${round}.));`);
+    extra.push(step - (await costOf(`epoch = ${round}`)));
+  }
+  const name = 'cuda: changing an adapter beside 1 GB of frozen weights, extra CPU';
+  return { name, value: median(extra), unit: 'ms', less: true, target: 300 };
+}
+
 const workspace = mkdtempSync(join(tmpdir(), 'nbos-fork-'));
 const system = await System.up([
   ...['--hosts', '1', '--policy', 'auto', '--python', python, '--workspace', workspace],
@@ -123,7 +159,9 @@ const system = await System.up([
   ...LONG_HOST_TIMEOUT,
 ]);
 try {
-  console.log(JSON.stringify(await measure(system, workspace)));
+  const results = await measure(system, workspace);
+  if (device === 'cuda') results.push(await measureFrozen(system));
+  writeFileSync(resultFile, JSON.stringify(results));
 } finally {
   await system.stop();
   rmSync(workspace, { recursive: true });

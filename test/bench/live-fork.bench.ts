@@ -1,7 +1,7 @@
-import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { missingMachine, onPretendMachine } from '../gpu/pretend-machine.ts';
 import { PROJECT_ROOT } from '../skip.ts';
 import type { BenchResult } from './bench.ts';
@@ -16,18 +16,29 @@ const CHILD = join(PROJECT_ROOT, 'dist/test/bench/live-fork-child.js');
  *
  * Cells are sent as `nbos exec` sends them, without that command's own start. Each measure follows
  * a pause in which the variables are saved and the next process does its imports. That background
- * work is not counted. Medians of three rounds.
+ * work is not counted. Medians of three rounds; the undo after a minute is measured once.
  */
 export async function run(): Promise<BenchResult[] | string> {
   if (!existsSync(PYTHON)) return `${PYTHON} is missing: run .ci/install cuda`;
-  const resultsIn = (output: string): BenchResult[] =>
-    JSON.parse(output.trim().split('\n').at(-1)!);
-  const onCpu = await promisify(execFile)(process.execPath, [CHILD, PYTHON, 'cpu']);
-  if (missingMachine !== '') {
-    console.error(`the pretend GPU is left out: ${missingMachine}`);
-    return resultsIn(onCpu.stdout);
+  const folder = mkdtempSync(join(tmpdir(), 'nbos-fork-results-'));
+  const file = join(folder, 'results.json');
+  const resultsAfter = (status: number | null): BenchResult[] => {
+    if (status !== 0) throw new Error(`the benchmark's process has ended with status ${status}`);
+    return JSON.parse(readFileSync(file, 'utf8'));
+  };
+  try {
+    const { status } = spawnSync(process.execPath, [CHILD, PYTHON, 'cpu', file], {
+      stdio: 'inherit',
+    });
+    const onCpu = resultsAfter(status);
+    if (missingMachine !== '') {
+      console.error(`the pretend GPU is left out: ${missingMachine}`);
+      return onCpu;
+    }
+    const machine = { gpus: 1, showsOutput: true };
+    const onGpu = await onPretendMachine([CHILD, PYTHON, 'cuda', file], machine);
+    return [...onCpu, ...resultsAfter(onGpu.status)];
+  } finally {
+    rmSync(folder, { recursive: true });
   }
-  const { status, output } = await onPretendMachine([CHILD, PYTHON, 'cuda'], { gpus: 1 });
-  if (status !== 0) throw new Error(output);
-  return [...resultsIn(onCpu.stdout), ...resultsIn(output)];
 }

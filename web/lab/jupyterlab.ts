@@ -39,7 +39,11 @@ export interface Kernel extends Connection {
   readonly info: Promise<{ supported_features?: string[] }>;
   readonly iopubMessage: Signal<Message>;
   readonly statusChanged: Signal<string>;
-  requestExecute(content: object): {
+  requestExecute(
+    content: object,
+    disposeOnDone: boolean,
+    metadata: object,
+  ): {
     onIOPub: (message: Message) => void;
     readonly done: Promise<{
       content: { status: string; evalue?: string; nbos_needs_force?: string };

@@ -54,7 +54,9 @@ export async function undo(lab: Lab, kernel: Kernel, target: string, lead = ''):
 }
 
 async function restore(lab: Lab, kernel: Kernel, code: string, lead: string): Promise<void> {
-  const future = kernel.requestExecute({ code, stop_on_error: false });
+  const future = kernel.requestExecute({ code, stop_on_error: false }, true, {
+    nbos: { isFromMenu: true },
+  });
   let printed = '';
   future.onIOPub = ({ content }) => {
     if (content['name'] === 'stdout') printed += content['text'];

@@ -58,7 +58,8 @@ export class CellRunner {
     this.#current = new SentCell(client, kernel, id, printer);
     if (isAppended || place !== undefined) await writer.expect({ id, code, place });
     const cellId = isAppended ? id : place?.id;
-    const outcome = await this.#current.run(code, cellId, this.#leaving).catch((error: unknown) => {
+    const cell = { code, cellId, isFromFile: place !== undefined };
+    const outcome = await this.#current.run(cell, this.#leaving).catch((error: unknown) => {
       printer.close();
       if (!(error instanceof NbosError) || error.code !== 'gateway-unreachable') throw error;
       const hint = `The cell may still run, so do not send it again. When the server is back: ${logsCommand(kernel, id)}`;

@@ -25,6 +25,14 @@ export interface Outcome extends Pick<CellRecord, 'state' | 'count'> {
   guest?: GuestReply | undefined;
 }
 
+interface CellToSend {
+  code: string;
+  /** the id of the notebook cell that contains this code */
+  cellId: string | undefined;
+  /** whether the code was read from the notebook's file, so that a `%undo` in it is a leftover */
+  isFromFile: boolean;
+}
+
 /** One cell that `nbos exec` runs. Other clients' cells on the same kernel are ignored. */
 export class SentCell {
   readonly #client: AdminClient;
@@ -49,9 +57,9 @@ export class SentCell {
 
   /**
    * Runs the code, and waits until the cell ends or `leaving` resolves. In the second case the cell
-   * keeps running. `cellId` is the id of the notebook cell that contains this code.
+   * keeps running.
    */
-  async run(code: string, cellId: string | undefined, leaving: Promise<unknown>): Promise<Outcome> {
+  async run({ code, cellId, isFromFile }: CellToSend, leaving: Promise<unknown>): Promise<Outcome> {
     let onLost: (error: NbosError) => void = () => undefined;
     const ended = new Promise<Outcome>((resolve, reject) => {
       this.#finish = resolve;
@@ -67,7 +75,7 @@ export class SentCell {
       const header = { ...newHeader('execute_request', kernel.session), msg_id: this.#id };
       // A failure of this cell must not cancel the cells that JupyterLab has queued behind it.
       const content = { code, silent: false, allow_stdin: false, stop_on_error: false };
-      const metadata = { cellId, nbos: { notices: true, guest: true } };
+      const metadata = { cellId, nbos: { notices: true, guest: true, isFromFile } };
       kernel.send('shell', messageOf({ header, metadata, content }));
       const outcome = await Promise.race([ended, leaving.then(() => undefined)]);
       if (outcome !== undefined) return outcome;

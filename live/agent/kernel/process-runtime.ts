@@ -569,6 +569,19 @@ export class ProcessRuntime implements KernelRuntime {
     }
   }
 
+  async select(names: readonly string[], all: readonly Unit[]): Promise<unknown> {
+    const kernel = this.#usable('select variables');
+    if (!this.#helper) throw new NbosError('request-refused', 'This kernel saves no variables.');
+    this.#applying = true;
+    try {
+      const update = { reset: false, units: all, dropped: [], count: 0 };
+      const { units } = await this.#exchange!.shown(update);
+      return await this.#askOk(kernel, 'select', { names, units });
+    } finally {
+      this.#applying = false;
+    }
+  }
+
   async compare(copies: string, versions: object): Promise<Record<string, CompareOutcome>> {
     const answer = await this.#askOk(this.#usable('compare state'), 'compare', {
       copies,

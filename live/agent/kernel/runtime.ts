@@ -61,6 +61,11 @@ export interface KernelRuntime {
    */
   describe?(ids: readonly string[], waiting: readonly Unit[]): Promise<string | undefined>;
   /**
+   * Asks the Python helper which of `units` a `%restore` of the variables `names` must load.
+   * Resolves with its unvalidated answer.
+   */
+  select?(names: readonly string[], units: readonly Unit[]): Promise<unknown>;
+  /**
    * Compares the fingerprints from another process's `describe` with the original variables in this
    * process. `versions` gives the version of each fingerprinted unit.
    */

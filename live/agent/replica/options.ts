@@ -37,7 +37,7 @@ const KERNEL = {
     OR_ZERO,
   ],
   slowSaveMs: [
-    5_000,
+    0,
     'a save in a pause that takes longer is repeated only within saveShare, or after saveIdleMs; 0: in every pause',
     OR_ZERO,
   ],

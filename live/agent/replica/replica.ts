@@ -33,6 +33,7 @@ import type {
   ForkSource,
   KernelPosition,
   KernelReport,
+  LentState,
   MemberAddress,
   ResumeAnswer,
   SaveAnswer,
@@ -52,7 +53,7 @@ import type { ClientChannel, KernelProcess, ProcessEvent } from '../supervisor/k
 import { Supervisor, type SupervisorDependencies } from '../supervisor/runner.ts';
 import { type Cell, isCellInProcess } from '../supervisor/state.ts';
 import { keptWarning, prepareUndo } from '../undo/before-cell.ts';
-import { runCommand } from '../undo/commands.ts';
+import { type CommandDependencies, runCommand } from '../undo/commands.ts';
 import { forkedState } from '../undo/fork.ts';
 import { wishOf } from '../undo/preload-wish.ts';
 import { Successor } from '../undo/successor.ts';
@@ -134,6 +135,8 @@ export class KernelReplica implements Replica, GroupMachine {
   #wantsPreloading = false;
   /** true while a committed undo replaces the process */
   #isUndoing = false;
+  /** another notebook's variables, until the `%restore` in this cell has ended */
+  #borrowed: { cell: number; state: LentState } | undefined;
 
   constructor(options: ReplicaOptions, found: FoundGroup) {
     const { kernel, blobs, limits, now, log, notify, devices, outputs, peers, saver } = options;
@@ -243,13 +246,19 @@ export class KernelReplica implements Replica, GroupMachine {
         await this.#saving.fetchHistory();
       },
       runCommand: async (command) => {
-        if (command.name === 'undo') this.#say('variables', await this.#verifyKept());
+        if (command.name === 'undo' || command.name === 'restore')
+          this.#say('variables', await this.#verifyKept());
         const mayLoadAhead = this.#options.preloader && this.#verifier.status !== undefined;
         const loadSuccessor = mayLoadAhead
           ? (delta: Delta) => this.#successor.load(delta)
           : undefined;
         const parts = { table, saving: this.#backlog, whyOff: table.whyNoHistory };
-        return runCommand({ ...parts, usesGpus, ensure, loadSuccessor }, command);
+        const borrowed =
+          this.#borrowed?.cell === this.#cell?.start.cell ? this.#borrowed : undefined;
+        const select: CommandDependencies['select'] = (names, units) =>
+          this.#process.use((runtime) => runtime.select!(names, units));
+        const lent = borrowed?.state;
+        return runCommand({ ...parts, usesGpus, ensure, loadSuccessor, select, lent }, command);
       },
       prepareUndo: () => this.#prepareUndo(),
       make: (first, events) =>
@@ -551,6 +560,7 @@ export class KernelReplica implements Replica, GroupMachine {
       this.#verifier.request();
     }
     this.#successor.discard();
+    if (this.#borrowed?.cell === entry.cell) this.#borrowed = undefined;
     this.#wantsPreloading ||= isGuest || command?.is === 'undo' || command?.is === 'keep';
     if (isOwn) this.#wishForPreloading();
     if (isCommitted) this.#reporter.sendState(entry.timings.captureMs + entry.timings.saveMs);
@@ -833,6 +843,10 @@ export class KernelReplica implements Replica, GroupMachine {
     this.#wantsPreloading = true;
     this.#wishForPreloading(source.at === undefined);
     return state;
+  }
+
+  borrow(cell: number, state: LentState): void {
+    this.#borrowed = { cell, state };
   }
 
   describe(request: DescribeRequest): Promise<string | undefined> {

@@ -1,66 +1,42 @@
 import { NbosError } from '../../../core/errors.ts';
-import type { Delta, HistoryLimits, Unit } from '../../log/entries.ts';
-import type { HistoryCommand } from '../../log/history-command.ts';
+import type { Unit } from '../../log/entries.ts';
+import { type HistoryCommand, restoreArgumentsOf } from '../../log/history-command.ts';
 import { Room } from '../../log/history-room.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
+import type { LentState } from '../../wire/messages.ts';
 import type { CommandResult } from '../supervisor/events.ts';
-import type { Saving } from '../supervisor/tasks.ts';
-import { planUndo } from './plan.ts';
-import {
-  findTarget,
-  gapsOf,
-  lastCellIn,
-  listText,
-  sizeText,
-  type Target,
-  targetBefore,
-  wholeStateBefore,
-} from './target.ts';
-import { statesText, USAGE, undoneText } from './texts.ts';
+import { changeState, refusalOfLagging, type StateChangeDependencies } from './change-state.ts';
+import { refuseOthersCell, refuseReplay } from './intent.ts';
+import { checkNames, mixedTarget, UNIT_SELECTION } from './restore.ts';
+import { findTarget, gapsOf, listText, sizeText, type Target, targetBefore } from './target.ts';
+import { statesText, USAGE } from './texts.ts';
 
-/** The parts of a replica that the `%undo`, `%keep` and `%states` commands need. */
-export interface CommandDependencies {
-  /**
-   * The kernel's log, and the limits of the undo history that will apply once the command is
-   * committed. The log itself may still have older limits.
-   */
-  readonly table: { readonly log: KernelLog; readonly historyLimits: HistoryLimits };
-  readonly saving: Saving;
-  /** Why this kernel keeps no undo history, or '' if it keeps one. */
-  readonly whyOff: string;
-  /** Whether the kernel's process has GPU state, even if that was moved to host memory. */
-  usesGpus(): boolean;
-  /** Resolves once the blob files of these units (groups of variables) are on this host. */
-  ensure(units: readonly Unit[]): Promise<void>;
-  /** Loads the result of an undo into the process that is to replace the present one. */
-  loadSuccessor?: ((delta: Delta) => Promise<SuccessorResult>) | undefined;
+/** The parts of a replica that the `%undo`, `%restore`, `%keep` and `%states` commands need. */
+export interface CommandDependencies extends StateChangeDependencies {
+  /** See `KernelRuntime.select`. */
+  select(names: readonly string[], units: readonly Unit[]): Promise<unknown>;
+  /** The variables of the notebook that the running `%restore` names, if it names one. */
+  readonly lent?: LentState | undefined;
 }
-
-/**
- * `loaded`: the successor process has the variables, and the variables that the undo does not
- * change match their originals. `unproven`: this check was not possible or did not pass, so the
- * current state must be verified as a whole. `unloadable`: some variables failed to load.
- */
-export type SuccessorResult =
-  | { readonly is: 'loaded' | 'unproven' }
-  | { readonly is: 'unloadable'; readonly problems: readonly string[] };
 
 const NAME = /^[\p{L}_][\p{L}\p{N}_.=-]{0,63}$/u;
 
 /**
- * Works out the output and the changes of `%undo`, `%keep` or `%states`. The changes take effect
+ * Works out the output and the changes of a command such as `%undo`. The changes take effect
  * only when the caller commits the result to the log.
  */
 export async function runCommand(
   parts: CommandDependencies,
-  { name, words }: HistoryCommand,
+  command: HistoryCommand,
 ): Promise<CommandResult> {
+  const { name, words } = command;
   try {
     if (words.some((word) => /^(\?\??|-h|--help)$/.test(word))) return answer(USAGE);
     const hasShutdownState = name !== 'keep' && parts.table.log.history.ofShutdowns.length > 0;
     if (parts.whyOff !== '' && !hasShutdownState) throw refusal(parts.whyOff);
     if (name === 'states') return states(parts.table.log, words);
-    return await (name === 'keep' ? keep(parts, words) : undo(parts, words));
+    if (name === 'keep') return await keep(parts, words);
+    return await (name === 'undo' ? undo : restore)(parts, command);
   } catch (error) {
     if (!(error instanceof NbosError)) throw error;
     return { ...answer(`${error.message}\n${error.hint ?? ''}`.trim()), isRefused: true };
@@ -112,71 +88,56 @@ async function keep(parts: CommandDependencies, words: readonly string[]): Promi
   return { text, change: { is: 'keep', name } };
 }
 
-async function undo(parts: CommandDependencies, all: readonly string[]): Promise<CommandResult> {
-  const { table, saving } = parts;
-  const words = all.filter((word) => word !== '--force');
-  const isForced = words.length < all.length;
-  // Refuse a wrong target before the variables are saved, which can take long.
-  targetOf(table.log, words);
-  const unsaved: string[] = [];
-  const noteFailure = ({ message }: Error): void =>
-    void unsaved.push(`the latest changes, which could not be saved (${message})`);
-  const planNow = () =>
-    planUndo(table.log, targetOf(table.log, words), unsaved.length === 0 && !parts.usesGpus());
-  await saving.flush().catch(noteFailure);
-  const first = planNow();
-  const { revision } = table.log;
-  let successor: SuccessorResult = { is: 'unproven' };
-  if (!isForced && unsaved.length === 0 && first.replacesProcesses) {
-    const isPossible = first.obstacles.losses.length + first.obstacles.gaps.length === 0;
-    if (isPossible && parts.loadSuccessor) successor = await parts.loadSuccessor(first.delta);
-    if (successor.is === 'unproven' || table.log.revision !== revision)
-      await saving.flushAndVerify().catch(noteFailure);
-  }
-  await parts.ensure(planNow().delta.units);
-  const { log } = table;
-  const target = targetOf(log, words);
-  const planned = planNow();
-  // Keep the first plan's units if the log is unchanged, because the successor process loaded the
-  // restored variables under that plan's version numbers.
-  const { units } = (log.revision === revision ? first : planned).delta;
-  const delta = { ...planned.delta, units };
-  const plan = { ...planned, delta, losses: [...unsaved, ...planned.losses] };
-  const named = log.history.named.map((state) => log.history.tableOf(state));
-  const room = new Room(table.historyLimits, [target.units, ...named]);
-  const isFinal = parts.whyOff !== '' || !room.admits(log.units);
-  const [losses, gaps] = [[...unsaved, ...plan.obstacles.losses], plan.obstacles.gaps];
-  const reasons = [
-    losses.length > 0 && `This would be lost: ${listText(losses, '; ')}.`,
-    gaps.length > 0 && `The state ${target.when} was not saved whole: ${listText(gaps, '; ')}.`,
-    successor.is === 'unloadable' &&
-      `A new process cannot load the state ${target.when}: ${listText(successor.problems, '; ')}.`,
-    // The command itself is cell 1 in a kernel that has nothing to return to.
-    isFinal &&
-      log.count > 1 &&
-      (parts.whyOff !== ''
-        ? `You could not return. ${parts.whyOff}`
-        : `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`),
-  ].filter((reason) => reason !== false);
-  if (reasons.length > 0 && !isForced) {
-    const needsForce = ['Nothing was undone.', ...reasons].join('\n');
-    const hint = `To undo anyway: ${['%undo', ...words, '--force'].join(' ')}`;
-    const lines = [needsForce, wholeStateBefore(log, target), hint].filter(Boolean);
-    return { ...answer(lines.join('\n')), isRefused: true, needsForce };
-  }
-  const change = { is: 'undo', replacesProcesses: plan.replacesProcesses } as const;
-  const text = undoneText(log, target, plan, isFinal);
-  return { text, change, delta: plan.delta, undoneTo: lastCellIn(target) };
+async function undo(parts: CommandDependencies, command: HistoryCommand): Promise<CommandResult> {
+  const words = command.words.filter((word) => word !== '--force');
+  const [word, cellId] = words;
+  const isBefore = word === '--before' && words.length === 2;
+  if (!isBefore && (words.length > 1 || word?.startsWith('-')))
+    throw refusal('Expected one of these:', USAGE);
+  const { log } = parts.table;
+  refuseReplay(log, command.name);
+  if (word === undefined && log.history.head.count === 0)
+    throw refusal('There is no cell to undo.');
+  if (word === undefined) refuseOthersCell(log);
+  // JupyterLab's cell menu uses `--before CELL_ID`.
+  const targetIn = (now: KernelLog): Target =>
+    isBefore
+      ? targetBefore(now, cellId!)
+      : findTarget(now, word ?? `${now.history.head.count - 1}`);
+  return (
+    refusalOfLagging(log, command, targetIn(log)) ??
+    changeState(parts, command, async () => targetIn(parts.table.log))
+  );
 }
 
-/**
- * Finds the state that `%undo`'s arguments name. JupyterLab's cell menu uses `--before CELL_ID`.
- */
-function targetOf(log: KernelLog, words: readonly string[]): Target {
-  const [word, cellId] = words;
-  if (word === '--before' && words.length === 2) return targetBefore(log, cellId!);
-  if (words.length > 1 || word?.startsWith('-')) throw refusal('Expected one of these:', USAGE);
-  const { count } = log.history.head;
-  if (word === undefined && count === 0) throw refusal('There is no cell to undo.');
-  return findTarget(log, word ?? `${count - 1}`);
+async function restore(
+  parts: CommandDependencies,
+  command: HistoryCommand,
+): Promise<CommandResult> {
+  const given = restoreArgumentsOf(command);
+  if (given === undefined) throw refusal('Expected names and a source:', USAGE);
+  const { table, lent, ensure, select } = parts;
+  const { names, source: word, isNotebook } = given;
+  refuseReplay(table.log, command.name);
+  if (isNotebook && lent === undefined)
+    throw refusal(`The variables of ${word} have not arrived.`, 'Run the cell again.');
+  if (lent?.runningCell !== undefined && !command.words.includes('--force'))
+    throw refusal(
+      `Nothing was restored, because ${word} is still running cell [${lent.runningCell}].`,
+      'Wait for that cell, or add --force to get what was saved before it.',
+    );
+  const sourceNow = (): Target => (lent ? lentTarget(lent) : findTarget(table.log, word));
+  const lagging = lent ? undefined : refusalOfLagging(table.log, command, sourceNow());
+  if (lagging !== undefined) return lagging;
+  return changeState(parts, command, async () => {
+    const source = sourceNow();
+    checkNames(source, names);
+    const units = [...source.units.values()].filter(({ kind }) => kind !== 'ambient');
+    await ensure(units);
+    return mixedTarget(table.log, source, names, UNIT_SELECTION.parse(await select(names, units)));
+  });
+}
+
+function lentTarget({ when, units, condition }: LentState): Target {
+  return { when, count: 0, units: new Map(units.map((unit) => [unit.id, unit])), condition };
 }

@@ -45,5 +45,7 @@ export function forkedState(log: KernelLog, { at, force }: ForkSource): ForkedSt
   ];
   const delta = { units, dropped: [], ...loadedCondition(target.condition) };
   const count = Math.max(log.count, target.count);
-  return { delta, count, when: target.when, lastCell: lastCellIn(target), notes };
+  const { when, condition } = target;
+  const runningCell = log.runsCountedCell ? log.count : undefined;
+  return { delta, count, when, lastCell: lastCellIn(target), notes, condition, runningCell };
 }

@@ -2,7 +2,7 @@ import { IMPORT_FOLDERS, isUnnamed, isVariable } from '../../log/delta.ts';
 import type { Delta, Unit } from '../../log/entries.ts';
 import { changedNames } from '../../log/history.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { isExcluded, pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import { isExcluded, pinFieldsOf, pinsCosting, pinsOf } from '../../log/pins.ts';
 import { IMPORTS } from '../supervisor/spare.ts';
 import { gapsOf, loadedCondition, type Target, unsavedValues } from './target.ts';
 
@@ -21,6 +21,8 @@ export interface UndoPlan {
   readonly losses: readonly string[];
   /** Descriptions of what is missing from the state being restored, because it was not saved. */
   readonly gaps: readonly string[];
+  /** Descriptions of how the loaded copies may be worse than what the process has now. */
+  readonly worse: readonly string[];
   /** The losses and gaps that need `--force`. The others are only reported. */
   readonly obstacles: Pick<UndoPlan, 'losses' | 'gaps'>;
 }
@@ -37,25 +39,26 @@ const NEVER_UNDONE =
  * version fully overwrites a newer one. Loading any other setting only adds to what is there.
  */
 const OVERWRITTEN =
-  /^ambient:((numpy-|torch-)?random|imports|import-folders|cwd(-identity)?|folders|path|environment|user-module|versions)$/;
+  /^ambient:((numpy-|torch-)?random|imports|import-folders|cwd(-identity)?|folders|path|environment|user-module|versions|last-outputs)$/;
 /** Taken from a state before a restart, so that a note can name the code that has changed since. */
 const CODE_VERSIONS = ['ambient:versions', 'ambient:own-modules'];
-/** A process that is not replaced keeps its modules. */
-const STAYING = [IMPORTS, IMPORT_FOLDERS];
+/** A process that is not replaced keeps its modules, and its way of saving `_`. */
+const STAYING = [IMPORTS, IMPORT_FOLDERS, 'ambient:last-outputs'];
 
 /**
  * Plans an undo to `target`. `isReusable` is true if the process has nothing on a GPU, and the log
  * has all of its changes.
  */
-export function planUndo(log: KernelLog, target: Target, isReusable: boolean): UndoPlan {
+export function planUndo(log: KernelLog, saved: Target, isReusable: boolean): UndoPlan {
+  const target = { ...saved, units: withUnchangedKept(log, saved.units) };
   const isNeeded = (id: string): boolean =>
     target.isBeforeRestart === true && CODE_VERSIONS.includes(id) && target.units.has(id);
   const isUndone = ({ id }: Unit): boolean => !NEVER_UNDONE.test(id) || isNeeded(id);
   const current = [...log.units.values()].filter(isUndone);
   const wanted = [...target.units.values()].filter(isUndone);
-  const changed = wanted.filter((unit) => !isSame(unit, log.units.get(unit.id)));
+  const changed = wanted.filter((unit) => !isSameUnit(unit, log.units.get(unit.id)));
   const absent = current.filter(({ id }) => !target.units.has(id));
-  const replaced = current.filter((unit) => !isSame(unit, target.units.get(unit.id)));
+  const replaced = current.filter((unit) => !isSameUnit(unit, target.units.get(unit.id)));
   const unsaved = unsavedValues(log);
   const excluded = log.unreplicated.filter(isExcluded);
   const tracked = new Set([...namesOf(current), ...excluded.map(({ name }) => name)]);
@@ -84,10 +87,11 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
   );
   // A variable that the undo does not change also belongs to the target state, even if it was found
   // to be unsavable only later.
-  const unchanged = namesOf(current.filter((unit) => isSame(unit, target.units.get(unit.id))));
+  const unchanged = namesOf(current.filter((unit) => isSameUnit(unit, target.units.get(unit.id))));
   const later = (hasStarted ? [] : unsaved)
     .map(({ name }) => name)
     .filter((name) => !inTarget.includes(name) && !isSession(name) && !unchanged.has(name));
+  const worse = worseCopies(log, target, (name) => !stays(name), replacesProcesses);
   const whole = written.filter((name) => !inTarget.includes(name));
   // No variable names a nested class. List the class, or the undo would report no difference.
   if (whole.length === 0 && changed.some(({ kind }) => kind === 'definition'))
@@ -110,12 +114,59 @@ export function planUndo(log: KernelLog, target: Target, isReusable: boolean): U
     untouched,
     running: replacesProcesses ? [] : running,
     losses: [...ended, ...gapsOf(log, untouched)],
+    worse,
     gaps: gapsOf(target.condition, untouched),
     obstacles: {
       losses: [...ended, ...gapsOf(log, [...untouched, ...later])],
       gaps: gapsOf(target.condition, inTarget),
     },
   };
+}
+
+/**
+ * The target's units, except where a variable with a caveat differs only in what cells have
+ * displayed. Its present unit then stays, and with it the original object.
+ */
+function withUnchangedKept(log: KernelLog, target: ReadonlyMap<string, Unit>): Map<string, Unit> {
+  const caveats = new Set(pinsCosting(log, 'caveat').map(({ variable }) => variable));
+  const taken = namesOf([...target.values()]);
+  const isOnlyShown = (unit: Unit, present: Unit): boolean => {
+    const [name, ...others] = unit.names.filter((each) => !isUnnamed(each));
+    const valueIn = ({ names, values }: Unit) => values?.[names.indexOf(name!)] || undefined;
+    const added = present.names.filter((each) => !unit.names.includes(each));
+    if (name === undefined || others.length > 0 || !caveats.has(name)) return false;
+    const missing = unit.names.filter((each) => !present.names.includes(each));
+    return (
+      added.length + missing.length > 0 &&
+      added.every((each) => each.startsWith('Out[') && !taken.has(each)) &&
+      missing.every((each) => /^_{1,3}$/.test(each)) &&
+      valueIn(unit) !== undefined &&
+      valueIn(unit) === valueIn(present)
+    );
+  };
+  return new Map(
+    [...target].map(([id, unit]) => {
+      const present = log.units.get(id);
+      return [id, present && isOnlyShown(unit, present) ? present : unit];
+    }),
+  );
+}
+
+/**
+ * The caveats of what the process has now, and what the undo would replace with a copy. A caveat
+ * that only later cells have caused ends with them, unless it is about code that has changed.
+ */
+function worseCopies(
+  log: KernelLog,
+  target: Target,
+  isReloaded: (name: string) => boolean,
+  replacesProcesses: boolean,
+): string[] {
+  const earlier = new Set(target.condition.pinned);
+  return pinsCosting(target.selection ? target.condition : log, 'caveat')
+    .filter(({ kind, reason }) => kind !== 'graph' && (kind === 'changed' || earlier.has(reason)))
+    .filter(({ variable }) => replacesProcesses || (variable !== '' && isReloaded(variable)))
+    .map(({ reason }) => reason);
 }
 
 /**
@@ -144,7 +195,7 @@ function settingName({ names }: Unit): string {
     : 'seeds or settings';
 }
 
-function isSame(a: Unit, b: Unit | undefined): boolean {
+export function isSameUnit(a: Unit, b: Unit | undefined): boolean {
   return (
     a.skeleton.hash === b?.skeleton.hash &&
     a.buffers.length === b.buffers.length &&

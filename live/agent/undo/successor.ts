@@ -10,7 +10,7 @@ import type { MemoryBudget, MemoryGrant } from '../memory/budget.ts';
 import { secondProcessMb } from '../memory/load-size.ts';
 import type { Logger } from '../raft/options.ts';
 import type { KernelProcess } from '../supervisor/kernel-process.ts';
-import type { SuccessorResult } from './commands.ts';
+import type { SuccessorResult } from './change-state.ts';
 
 export interface SuccessorDependencies {
   readonly kernel: string;

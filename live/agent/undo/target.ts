@@ -15,6 +15,19 @@ export interface Target {
   readonly isBeforeRestart?: boolean;
   readonly units: ReadonlyMap<string, Unit>;
   readonly condition: Condition;
+  /** Set if only some variables come from the other state, as with `%restore`. */
+  readonly selection?: Selection;
+}
+
+/** The variables that a `%restore` concerns. */
+export interface Selection {
+  readonly names: readonly string[];
+  /** The variables that come along with the named ones. */
+  readonly companions: readonly string[];
+  /** Variables that the other state lacks, and that would go on using the replaced objects. */
+  readonly detached: readonly string[];
+  /** Whether any of them has values on a GPU, in either state. */
+  readonly needsGpu: boolean;
 }
 
 const LISTS = '%states lists the states that are kept.';

@@ -3,23 +3,25 @@ import { dayOf } from '../../log/entries.ts';
 import { CHANGED_NAMES } from '../../log/history.ts';
 import type { Condition, Origin } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
-import { graphHolders, lagOf } from '../../log/pins.ts';
+import { graphHolders, lagOf, pinsOf } from '../../log/pins.ts';
 import type { UndoPlan } from './plan.ts';
 import {
   gapsOf,
   hiddenDifferences,
   listText,
+  type Selection,
   sizeText,
   type Target,
   writtenFiles,
 } from './target.ts';
 
-/** The texts that `%undo`, `%keep` and `%states` print under their cell. */
+/** The texts that `%undo`, `%restore`, `%keep` and `%states` print under their cell. */
 
 export const USAGE = `%undo               restore the variables as they were before the last cell
 %undo 12            as they were after cell [12]
 %undo NAME          as they were at "%keep NAME", or at a shutdown
-%undo ... --force   also if something would be lost
+%restore x from 12  only x, as it was after cell [12], at "%keep NAME", or is in other.ipynb
+... --force         also if something would be lost
 %keep NAME          keep the current state until it is dropped
 %states             list the states that are kept
 %states drop NAME   drop a named state
@@ -75,20 +77,29 @@ export function undoneText(
   const differences = hiddenDifferences(target.condition)
     .filter(({ variable }) => replacesProcesses || (variable !== '' && restored.length > 0))
     .map(({ reason }) => reason);
+  for (const { kind, variable, reason } of pinsOf(target.condition))
+    if (kind === 'opaque' && restored.includes(variable)) differences.push(reason);
   const lag = lagOf(target.condition);
+  const when = lag === '' ? target.when : `before ${lag}`;
   const line = (what: string, all: readonly string[], separator?: string): string[] =>
     all.length === 0 ? [] : [`${what}: ${listText(all, separator)}.`];
   return [
-    `The variables are as they were ${lag === '' ? target.when : `before ${lag}`}.`,
-    ...line('Restored', restored),
-    ...line('Removed', removed),
-    ...(restored.length + removed.length + gaps.length === 0 ? [unchangedText(log, target)] : []),
+    ...(target.selection === undefined
+      ? [
+          `The variables are as they were ${when}.`,
+          ...line('Restored', restored),
+          ...line('Removed', removed),
+          ...(restored.length + removed.length + gaps.length > 0
+            ? []
+            : [unchangedText(log, target)]),
+        ]
+      : selectionLines(target.selection, when)),
     ...line('Left as they are, because they cannot be saved', untouched),
     ...line('Not stopped, and still using the objects from before the undo', plan.running, '; '),
     ...line('Lost', losses, '; '),
     ...line('Missing from that state', gaps, '; '),
     ...line('Without their autograd graph', graphs),
-    ...line('May differ from that state', differences, '; '),
+    ...line('May differ from that state', [...new Set([...plan.worse, ...differences])], '; '),
     ...line(
       'Open again with their newer content (plain files write on from their old position)',
       writtenFiles(delta.units),
@@ -98,6 +109,17 @@ export function undoneText(
     'Files, installed packages and network effects are not undone.' +
       (isFinal ? '' : ` To return: %undo ${log.history.head.count}`),
   ].join('\n');
+}
+
+/** Lists every variable in full, because the user has not named the companions. */
+function selectionLines({ names, companions, detached }: Selection, when: string): string[] {
+  const line = (what: string, all: readonly string[]): string[] =>
+    all.length === 0 ? [] : [`${what}: ${all.join(', ')}.`];
+  return [
+    `${names.join(', ')} ${names.length === 1 ? 'is as it was' : 'are as they were'} ${when}.`,
+    ...line('Also restored, because of shared objects', companions),
+    ...line('Still using the objects from before', detached),
+  ];
 }
 
 /**

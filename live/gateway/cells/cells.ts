@@ -23,9 +23,10 @@ import {
   type QueueEnding,
 } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Member } from '../kernels/life.ts';
 import { mustKeepProcess } from '../kernels/lifecycle/verification.ts';
 import { cellKey } from '../kernels/line.ts';
-import { fairShareFieldsOf } from '../kernels/request.ts';
+import { fairShareFieldsOf, notebookToRestoreFrom } from '../kernels/request.ts';
 import type { Uses } from '../shared.ts';
 import type { Allowance } from './allowance.ts';
 import { executionOf, isSuspended, submittedAtOf } from './core-terms.ts';
@@ -58,6 +59,7 @@ export interface CellsOptions
   allowance: Allowance;
   /** for testing: run each cell on a different replica than the previous cell */
   moveEveryCell: () => boolean;
+  lendVariables(to: LiveKernel, executor: Member, cell: number, notebook: string): Promise<void>;
 }
 
 type Of<T extends AppliedEntry['type']> = Extract<AppliedEntry, { type: T }>;
@@ -292,10 +294,11 @@ export class Cells {
       this.yielded(kernel, number, cell.attempt, 1, `${host} does not check what cells need`);
       return;
     }
-    const placed = (): void => {
+    const start = (): void => {
       const where = { member: memberOf(), devices: devicesIn(bits) };
       this.step(kernel, cell, { kind: 'placed', ...where, hasLog: this.#hasLog(kernel) });
     };
+    const placed = (): void => this.#afterLending(kernel, cell, memberOf(), start);
     const leaving = memberOf() === kernel.executor ? undefined : kernel.executor;
     const flushed = this.#options.savedFirst.flush(kernel, leaving);
     if (flushed === undefined) placed();
@@ -306,6 +309,25 @@ export class Cells {
         if (mustKeep && kernel.running === undefined) this.#keepExecutor(kernel, cell);
         else placed();
       });
+  }
+
+  /** Calls `start` once the replica has the other notebook's variables that a `%restore` names. */
+  #afterLending(kernel: LiveKernel, cell: Cell, member: number, start: () => void): void {
+    const { ticket, attempt, submit } = cell;
+    const notebook = notebookToRestoreFrom(submit);
+    const executor = kernel.members.get(member);
+    if (notebook === undefined || executor === undefined || !isUnstarted(cell)) {
+      start();
+      return;
+    }
+    const { lendVariables, log } = this.#options;
+    const lent = lendVariables(kernel, executor, cell.cell, notebook).then(
+      () => cell.ticket === ticket && start(),
+      ({ message }: Error) =>
+        cell.ticket === ticket &&
+        this.step(kernel, cell, { kind: 'yielded', attempt, refusal: message }),
+    );
+    inBackground(log, 'a %restore was not started', lent, { kernel: kernel.id });
   }
 
   /**

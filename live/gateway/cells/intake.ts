@@ -4,6 +4,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type NoteKind, streamNote } from '../../jupyter/notes.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import { CELL_ID_CHARS } from '../../log/history.ts';
+import { MAY_BE_COMMAND } from '../../log/history-command.ts';
 import { stopsLatecomer } from '../../log/queue-stop.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import type { Delivery } from '../delivery/delivery.ts';
@@ -222,11 +223,9 @@ function submitEntryOf(
   message: JupyterMessage,
 ): SubmitEntry {
   const last = kernel.cells.get(kernel.line.nextCell - 1);
-  const isQueued =
-    last !== undefined &&
-    !isReturn(last.submit) &&
-    last.decision === undefined &&
-    last.ending === undefined;
+  const isUnfinished = ({ submit, decision, ending }: Cell): boolean =>
+    !isReturn(submit) && decision === undefined && ending === undefined;
+  const isQueued = last !== undefined && isUnfinished(last);
   return {
     v: 1,
     type: 'submit',
@@ -234,6 +233,10 @@ function submitEntryOf(
     userId: kernel.meta.userId,
     submittedAt: Date.now(),
     ...(isQueued && { behind: last.cell }),
+    ...(MAY_BE_COMMAND.test(read.content) &&
+      [...kernel.cells.values()].some((each) => isUnfinished(each) && isCounted(each.submit)) && {
+        followsCell: true,
+      }),
     ...read,
     header: textOf(message.header),
     buffers: message.buffers.map((buffer) => Buffer.from(buffer).toString('base64')),

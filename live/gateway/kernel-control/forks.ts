@@ -1,7 +1,7 @@
 import { basename, dirname, join } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
-import type { ForkedState } from '../../wire/messages.ts';
+import type { ForkedState, ForkSource } from '../../wire/messages.ts';
 import type { Proposals } from '../cells/proposals.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
@@ -28,24 +28,13 @@ export async function forkKernel(
   user: User,
   { name, ...which }: ForkRequest,
 ): Promise<ForkAnswer> {
-  const { kernels, lifecycle, links, limits, isUp } = parts;
+  const { kernels } = parts;
   const refusal = whyNot(source, user);
   if (refusal !== '') throw new NbosError('request-refused', refusal);
   const path = join(dirname(source.meta.path), name);
   const fork = await kernels.startCopy(source, path);
-  // If the source kernel must first be restored from the store, count this fork in `waitingForks`,
-  // which keeps the kernel on its hosts until the fork is done.
-  const holds = Number(source.life.log.is !== 'on-hosts');
-  source.own.activity.waitingForks += holds;
-  source.activity.seenOpen(Date.now());
   try {
-    if (holds > 0) lifecycle.step(source, { kind: 'needed' });
-    const { host, member } = await holderOf(parts, source);
-    const hasLogs = (): boolean => fork.reachable(isUp).every(({ founders }) => !founders);
-    await lifecycle.until(fork, hasLogs, limits.startMs);
-    const hosts = [...fork.members.values()].filter((each) => each.joined).map(({ host }) => host);
-    const request = { t: 'fork-replica' as const, kernel: source.id, member, to: fork.id, hosts };
-    const state = await links.request(host, { ...request, ...which }, limits.restoreMs);
+    const state = await copyVariables(parts, source, fork, which);
     await commit(parts, fork, state);
     fork.notices.replace({
       kind: 'forked',
@@ -58,6 +47,30 @@ export async function forkKernel(
   } catch (error) {
     await kernels.remove(fork.id, true);
     throw error;
+  }
+}
+
+/** Has the source's agent copy the data of its variables to the hosts of the kernel `to`. */
+export async function copyVariables(
+  parts: ForkDependencies,
+  source: LiveKernel,
+  to: LiveKernel,
+  which: ForkSource,
+): Promise<ForkedState> {
+  const { lifecycle, links, limits, isUp } = parts;
+  // If the source kernel must first be restored from the store, count this copy in `waitingForks`,
+  // which keeps the kernel on its hosts until the copy is done.
+  const holds = Number(source.life.log.is !== 'on-hosts');
+  source.own.activity.waitingForks += holds;
+  source.activity.seenOpen(Date.now());
+  try {
+    if (holds > 0) lifecycle.step(source, { kind: 'needed' });
+    const { host, member } = await holderOf(parts, source);
+    const hasLogs = (): boolean => to.reachable(isUp).every(({ founders }) => !founders);
+    await lifecycle.until(to, hasLogs, limits.startMs);
+    const hosts = [...to.members.values()].filter((each) => each.joined).map(({ host }) => host);
+    const request = { t: 'fork-replica' as const, kernel: source.id, member, to: to.id, hosts };
+    return await links.request(host, { ...request, ...which }, limits.restoreMs);
   } finally {
     source.own.activity.waitingForks -= holds;
   }

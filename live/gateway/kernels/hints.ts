@@ -30,7 +30,7 @@ export interface Hints {
   notes: string[];
 }
 
-const MAY_HAVE_HINTS = /nbos|nbso|nobs|notebookos|%(gpu|undo|states|keep)/i;
+const MAY_HAVE_HINTS = /nbos|nbso|nobs|notebookos|%(gpu|undo|restore|states|keep)/i;
 /** Longer lines are not hints, which bounds the work of the patterns below. */
 const LONGEST_LINE = 300;
 const MAX_NOTES = 3;

@@ -8,6 +8,7 @@ import {
 import { isFromGuest } from '../../jupyter/guest.ts';
 import { BUFFER_BYTES, type JupyterMessage } from '../../jupyter/message.ts';
 import type { KernelMeta, SubmitEntry } from '../../log/entries.ts';
+import { historyCommandOf, MAY_BE_COMMAND, restoreArgumentsOf } from '../../log/history-command.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import { type Hints, readHints } from './hints.ts';
 
@@ -132,6 +133,14 @@ export function sourceOf(submit: SubmitEntry): { code: string; cellId: string } 
     code: typeof code === 'string' ? code : '',
     cellId: typeof cellId === 'string' ? cellId : '',
   };
+}
+
+/** The notebook that a `%restore … from NOTEBOOK` names. Undefined for any other request. */
+export function notebookToRestoreFrom(submit: SubmitEntry): string | undefined {
+  if (!MAY_BE_COMMAND.test(submit.content) || !isCounted(submit)) return undefined;
+  const command = historyCommandOf(sourceOf(submit).code);
+  const given = command && restoreArgumentsOf(command);
+  return given?.isNotebook ? given.source : undefined;
 }
 
 /** For a request that is sent again: msg_id of the cell behind which it was first sent, or ''. */

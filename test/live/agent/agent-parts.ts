@@ -133,6 +133,7 @@ export class PaperReplica implements Replica {
   async rest(): Promise<undefined> {
     this.said.push('rest');
   }
+  borrow(): void {}
   fork(): never {
     throw new Error('a paper replica has no variables');
   }

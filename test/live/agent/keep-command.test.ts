@@ -14,6 +14,7 @@ function keep(flush: Saving['flush']): Promise<CommandResult> {
     whyOff: '',
     usesGpus: () => true,
     ensure: async () => undefined,
+    select: async () => undefined,
   };
   return runCommand(parts, { name: 'keep', words: ['best'] });
 }

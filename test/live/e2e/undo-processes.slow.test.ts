@@ -83,7 +83,8 @@ check('a fork and an undo get a process with the imports, but no module of the u
   assert.match(await inFork(seen), `${forFork} 22 b.ipynb`);
   const forUndo = await preloaded(original, forFork);
   await run(`import extra; data[0] = 9; ${SETTING}`);
-  assert.match(await run('%undo'), 'new process');
+  assert.match(await run('%undo'), /The copy may differ.*mine/);
+  assert.match(await run('%undo --force'), 'new process');
   const after = 'print(os.getpid(), data[0], "extra" in sys.modules, sys.getrecursionlimit())';
   assert.match(await run(after), new RegExp(`${forUndo} 0 False (?!4321)`));
   const last = await preloaded(original, forFork, forUndo);

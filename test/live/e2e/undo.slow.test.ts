@@ -194,7 +194,7 @@ check('the history is bounded, and survives archiving; named states outlast rest
   await archive(id, client);
   client = await system.client(id);
   run = cellsOf(client);
-  await run('%undo');
+  await run('%undo 6');
   assert.is(await run('print(data[0])'), '6');
 
   await archive(id, client);
@@ -260,7 +260,7 @@ check('a fork has the variables, shares their blobs, and outlives its original',
   await system.json(`/api/kernels/${id}?final`, { method: 'DELETE' });
   await archive(copy.id, copy.client);
   const again = cellsOf(await system.client(copy.id));
-  await again('%undo');
+  await again(/%undo \d+/.exec(await again('%undo'))![0]);
   assert.is(await again('print(rate, len(data))'), '[1] 1048576');
   const seen = await (await open('c.ipynb')).run('print(rate)');
   assert.match(seen, /^\[1, 2\]$/m, seen);

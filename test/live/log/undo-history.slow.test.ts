@@ -40,6 +40,7 @@ async function command(log: KernelLog, code: string, history = ROOMY) {
     whyOff: '',
     usesGpus: () => false,
     ensure: done,
+    select: done,
   };
   const result = await runCommand(parts, historyCommandOf(code)!);
   end({ command: result.change, delta: result.delta ?? NO_CHANGE, history });

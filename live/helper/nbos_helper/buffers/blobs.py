@@ -135,10 +135,13 @@ def write_blob(content, content_hash=None, is_still=None):
             is_still = never_changes
         content_hash = spool(view, content_hash, is_still)
         return {'hash': content_hash, 'bytes': view.nbytes, 'mac': sign(content_hash)}
-    inline = bytes(view)
-    content_hash = hashlib.sha256(inline).hexdigest()
-    return {'hash': content_hash, 'bytes': len(inline), 'mac': sign(content_hash),
-            'inline': base64.b64encode(inline).decode()}
+    return inline_blob(bytes(view))
+
+
+def inline_blob(content: bytes) -> dict:
+    content_hash = hashlib.sha256(content).hexdigest()
+    return {'hash': content_hash, 'bytes': len(content), 'mac': sign(content_hash),
+            'inline': base64.b64encode(content).decode()}
 
 
 def never_changes():

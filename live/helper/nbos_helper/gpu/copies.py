@@ -1,6 +1,6 @@
 """What one capture copies off the cards, and which units it leaves alone.
 
-A card has no pages whose changes could be watched, so a unit on a card is copied whenever it is
+A card has no pages whose changes could be watched, so a unit on a card is read whenever it is
 looked at. A capture therefore looks only at the units that it is told to.
 """
 
@@ -14,15 +14,16 @@ import re
 import sys
 import tempfile
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
-from ..budget import BUDGET
+from ..budget import BUDGET, PutOff
 from ..buffers.memory import untyped_storage
 from ..cgroups import host_room
 from ..kernel import HELPER
 from ..room import Disk
 from ..wire import Placeholder
 from .cards import CARDS, OTHER_LIBRARIES
+from .saved_storages import SavedStorages
 
 # Device types of DLPack: CUDA, and its managed memory.
 DLPACK_CUDA = (2, 13)
@@ -37,6 +38,14 @@ SEARCHED_BYTES = 16 * 1024
 SKIPPED = Placeholder, ('', '')
 
 
+class HostCopy(NamedTuple):
+    """The content of a GPU storage in host memory."""
+
+    storage: Any
+    # Set if the storage is a map of an already saved blob.
+    content_hash: str | None = None
+
+
 class Copies:
     def __init__(self, wanted: set[str] | None = None, may_stage: bool = False,
                  staged: dict | None = None) -> None:
@@ -45,7 +54,7 @@ class Copies:
         self.wanted = wanted
         self.may_stage = may_stage
         # place of a storage on a card -> its copy in host memory
-        self.staged: dict[tuple, Any] = staged or {}
+        self.staged: dict[tuple, HostCopy] = staged or {}
         self.is_put_off = False
         # whether `staged` has all that the capture met
         self.is_complete = True
@@ -72,7 +81,7 @@ class Copies:
             BUDGET.lift()
         BUDGET.spend_on_copies(nbytes)
 
-    def of_storage(self, torch: Any, key: tuple, tensor: Any) -> Any:
+    def of_storage(self, torch: Any, key: tuple, tensor: Any) -> HostCopy | None:
         """The storage of a tensor in host memory; None in a capture that is put off."""
         if key in self.staged:
             return self.staged[key]
@@ -83,13 +92,22 @@ class Copies:
                 try:
                     flat = torch.empty(0, dtype=torch.uint8, device=tensor.device)
                     flat.set_(storage, 0, (storage.nbytes(),), (1,))
-                    self.staged[key] = untyped_storage(self.buffer(torch, len(flat)).copy_(flat))
+                    self.staged[key] = self.host_copy(torch, key, flat)
                     return self.staged[key]
+                except PutOff:
+                    raise
                 except Exception as error:
                     # A placeholder must not take the place of the good copy that was saved before.
                     self.is_put_off, self.error = True, f'{type(error).__name__}: {error}'[:200]
         self.is_complete = False
         return None
+
+    def host_copy(self, torch: Any, key: tuple, flat: Any) -> HostCopy:
+        if saved := SavedStorages.equal_file(torch, key, flat):
+            content, content_hash = saved
+            mapped = torch.frombuffer(content, dtype=torch.uint8)
+            return HostCopy(untyped_storage(mapped), content_hash)
+        return HostCopy(untyped_storage(self.buffer(torch, len(flat)).copy_(flat)))
 
     def buffer(self, torch: Any, nbytes: int) -> Any:
         """Host memory for a copy. What exceeds the kernel's allowance lies in a temporary file.

@@ -12,6 +12,7 @@ from typing import Any
 from .. import wire
 from ..budget import BUDGET, PutOff
 from ..gpu.copies import Copies, calls_cuda, watching_cards
+from ..gpu.saved_storages import SavedStorages
 from ..naming import EXPORTS
 from ..pickling.made_again import leave_in_library
 from ..pickling.native_copies import guarding_memory
@@ -181,6 +182,8 @@ def capture(user_ns, reached, registry, tracker, limits):
                 record.witness = witness_of(run, record, dump)
         if changed or dropped:
             registry.forget_old_blobs()
+        if run.copies.staged:
+            SavedStorages.remember(hashes_of_gpu_storages(run), registry.blobs)
         registry.hold_until_next_cell()
     return {
         'units': changed,
@@ -189,6 +192,12 @@ def capture(user_ns, reached, registry, tracker, limits):
         'pinned': [],
         'stateBytes': registry.index.nbytes,
     }
+
+
+def hashes_of_gpu_storages(run: Pass) -> dict[tuple, str]:
+    digests = {key: run.prints.get((storage.data_ptr(), storage.nbytes()), '')
+               for key, (storage, _) in run.copies.staged.items()}
+    return {key: each if isinstance(each, str) else each.value for key, each in digests.items()}
 
 
 def record_units(run: Pass, question: Question, dumps: list, limits: dict) -> tuple[list, list]:

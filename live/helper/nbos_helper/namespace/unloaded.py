@@ -31,6 +31,10 @@ class Part(NamedTuple):
     entries: dict[str, list[int] | None]
 
 
+def remainder_skeleton(part: Part) -> bytes:
+    return pickle.dumps({'v': REMAINDER_FORMAT, **part._asdict()}, 5)
+
+
 def flattened(place: str, value: dict) -> list[tuple[tuple, Any]]:
     """The entries of a place in their saved order, each with the keys that lead to it."""
     if place not in NESTED_PLACES:
@@ -132,7 +136,7 @@ class Unloaded:
 
     def remainder(self, version: int, write_blob: Callable) -> dict:
         """Writes the remainder's blobs, and returns the remainder as a unit for a delta."""
-        skeleton = pickle.dumps({'v': REMAINDER_FORMAT, **self.part()._asdict()}, 5)
+        skeleton = remainder_skeleton(self.part())
         buffers = [write_blob(base64.b64decode(blob['inline']), blob['hash']) if 'inline' in blob
                    else {key: blob[key] for key in ('hash', 'bytes', 'mac')}
                    for blob in (self.unit['skeleton'], *self.unit['buffers'])]

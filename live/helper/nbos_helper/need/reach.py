@@ -12,6 +12,7 @@ from ..gpu.imports import GPU_IMPORTS
 from ..kernel import HELPER
 from ..namespace.apply import bind
 from ..namespace.units import LAST_OUTPUTS
+from ..process.recorded import REGISTRY
 from ..support import adapter
 
 # Functions and magics that reach variables which the cell does not name.
@@ -70,10 +71,10 @@ def cards_needed(registry: Any, code: str) -> int:
 
 @adapter('last-outputs')
 class LastOutputs:
-    """In a kernel with values on cards, `_`, `__` and `___` travel as numbers in `Out`.
+    """Saves `_`, `__` and `___` as numbers in `Out`, in a kernel with GPU or opaque values.
 
-    As variables they would join the unit of a model that a cell has shown, and each later output
-    would rebind them and so copy that model.
+    As variables they would join the unit of a value that a cell has shown, and each later output
+    would change that unit. A model would be read again, and an undo would replace an opaque object.
     """
 
     is_used = False
@@ -82,7 +83,8 @@ class LastOutputs:
     def take() -> dict[str, int]:
         user_ns = HELPER.shell.user_ns
         outputs = user_ns.get('Out')
-        if not (LastOutputs.is_used or CARDS.has_started) or not isinstance(outputs, dict):
+        is_wanted = LastOutputs.is_used or CARDS.has_started or REGISTRY.opaque
+        if not is_wanted or not isinstance(outputs, dict):
             return {}
         counts = {id(value): count for count, value in outputs.copy().items()}
         return {name: counts[id(user_ns[name])] for name in LAST_OUTPUTS

@@ -124,9 +124,12 @@ def memory_of(torch, run, tensor):
     if memory is not None:
         return memory
     if tensor.device.type != 'cpu':
-        storage = run.copies.of_storage(torch, key, tensor)
-        if storage is None:
+        copy = run.copies.of_storage(torch, key, tensor)
+        if copy is None:
             return StorageMemory(None, 0, 0)
+        storage = copy.storage
+        if copy.content_hash is not None:
+            run.prints[storage.data_ptr(), storage.nbytes()] = copy.content_hash
     memory = StorageMemory(storage, storage.data_ptr(), storage.nbytes())
     if memory.nbytes > 0:
         run.storages[key] = memory

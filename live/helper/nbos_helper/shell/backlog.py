@@ -116,7 +116,8 @@ class Backlog:
             raise PutOff
         copies = Copies(self.reached, may_stage=True)
         budget = cell.get('budget')
-        if budget is None or self.has_failed:
+        # Otherwise a cell that ends with `nbos.save()` would count as unsaved.
+        if budget is None or self.has_failed or cell.get('hasSaved'):
             return copies, None
         seconds = max(budget['leastMs'] / 1000, budget['share'] * ran_seconds)
         if seconds < 2 * self.failed_seconds:

@@ -20,7 +20,8 @@ from ..support import ON_TAKEOVER
 from .activity import Background
 from .ahead import Loaded, loaded_record, tell_imports
 from .backlog import BACKLOG, Pauses
-from ..buffers.blobs import room_fields
+from ..buffers.blobs import read_blob, room_fields
+from ..namespace.selection import select_units
 from ..process.ambient import remember_start
 from ..process.directories import NotebookFolder
 from ..process.attached import remember_before
@@ -409,6 +410,11 @@ def remove_cell_recorder() -> None:
                 events.unregister(event, hook)
 
 
+def handle_select(content: dict) -> dict:
+    with HELPER.lock:
+        return select_units(HELPER.shell.user_ns, REGISTRY, content, read_blob)
+
+
 def install():
     kernel = HELPER.kernel
     shell, control = kernel.shell_handlers, kernel.control_handlers
@@ -419,6 +425,7 @@ def install():
     shell['nbos_path_request'] = answering(handle_path)
     shell['nbos_collect_request'] = answering(handle_collect)
     shell['nbos_describe_request'] = answering(handle_describe)
+    shell['nbos_select_request'] = answering(handle_select)
     shell['nbos_compare_request'] = answering(handle_compare)
     for handlers in (shell, control):
         handlers['nbos_status_request'] = answering(handle_status)

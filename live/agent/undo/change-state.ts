@@ -1,0 +1,165 @@
+import type { Delta, HistoryLimits, Unit } from '../../log/entries.ts';
+import type { HistoryCommand } from '../../log/history-command.ts';
+import { Room } from '../../log/history-room.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import { lagOf } from '../../log/pins.ts';
+import type { CommandResult } from '../supervisor/events.ts';
+import type { Saving } from '../supervisor/tasks.ts';
+import { planUndo, type UndoPlan } from './plan.ts';
+import { lastCellIn, listText, sizeText, type Target, wholeStateBefore } from './target.ts';
+import { undoneText } from './texts.ts';
+
+/** The parts of a replica that take a kernel to another state. */
+export interface StateChangeDependencies {
+  /**
+   * The kernel's log, and the limits of the undo history that will apply once the command is
+   * committed. The log itself may still have older limits.
+   */
+  readonly table: { readonly log: KernelLog; readonly historyLimits: HistoryLimits };
+  readonly saving: Saving;
+  /** Why this kernel keeps no undo history, or '' if it keeps one. */
+  readonly whyOff: string;
+  /** Whether the kernel's process has GPU state, even if that was moved to host memory. */
+  usesGpus(): boolean;
+  /** Resolves once the blob files of these units (groups of variables) are on this host. */
+  ensure(units: readonly Unit[]): Promise<void>;
+  /** Loads the result of an undo into the process that is to replace the present one. */
+  loadSuccessor?: ((delta: Delta) => Promise<SuccessorResult>) | undefined;
+}
+
+/**
+ * `loaded`: the successor process has the variables, and the variables that the undo does not
+ * change match their originals. `unproven`: this check was not possible or did not pass, so the
+ * current state must be verified as a whole. `unloadable`: some variables failed to load.
+ */
+export type SuccessorResult =
+  | { readonly is: 'loaded' | 'unproven' }
+  | { readonly is: 'unloadable'; readonly problems: readonly string[] };
+
+/** A plan, with the revision of the log for which it was made. */
+interface Attempt {
+  readonly target: Target;
+  readonly plan: UndoPlan;
+  readonly revision: number;
+}
+
+/**
+ * Saves the present state, and works out the change to the target of `%undo` or `%restore`. Refuses
+ * if something would be lost, unless the command has `--force`.
+ */
+export async function changeState(
+  parts: StateChangeDependencies,
+  command: HistoryCommand,
+  targetNow: () => Promise<Target>,
+): Promise<CommandResult> {
+  const { table, saving } = parts;
+  const isForced = command.words.includes('--force');
+  const unsaved: string[] = [];
+  const noteFailure = ({ message }: Error): void =>
+    void unsaved.push(`the latest changes, which could not be saved (${message})`);
+  const attempt = async (before?: Attempt): Promise<Attempt> => {
+    const { revision } = table.log;
+    const isSame = before?.revision === revision;
+    const target = isSame && before.target.selection ? before.target : await targetNow();
+    const isOnGpus = parts.usesGpus() && target.selection?.needsGpu !== false;
+    const plan = planUndo(table.log, target, unsaved.length === 0 && !isOnGpus);
+    // The successor process has loaded the variables under the first plan's version numbers.
+    const { units } = (isSame ? before.plan : plan).delta;
+    return { target, plan: { ...plan, delta: { ...plan.delta, units } }, revision };
+  };
+  await saving.flush().catch(noteFailure);
+  let last = await attempt();
+  let successor: SuccessorResult = { is: 'unproven' };
+  const isPossible = reasonsAgainst(parts, last, unsaved, successor).length === 0;
+  // A refusal must not wait for another process, whose imports may take minutes.
+  if (!isForced && isPossible && last.plan.replacesProcesses) {
+    if (parts.loadSuccessor) successor = await parts.loadSuccessor(last.plan.delta);
+    if (successor.is === 'unproven' || table.log.revision !== last.revision)
+      await saving.flushAndVerify().catch(noteFailure);
+  }
+  if (isForced || isPossible) {
+    await parts.ensure((await attempt(last)).plan.delta.units);
+    last = await attempt(last);
+  }
+  const { log } = table;
+  const { target, plan } = last;
+  const reasons = reasonsAgainst(parts, last, unsaved, successor);
+  if (reasons.length > 0 && !isForced) return needingForce(log, command, target, reasons);
+  const losses = [...unsaved, ...plan.losses];
+  return {
+    text: undoneText(log, target, { ...plan, losses }, isFinal(parts, target)),
+    change: { is: 'undo', replacesProcesses: plan.replacesProcesses },
+    delta: plan.delta,
+    ...(target.selection === undefined && { undoneTo: lastCellIn(target) }),
+  };
+}
+
+/**
+ * Refuses an earlier state that lacks whole cells. Call this before `changeState`, whose save of the
+ * present state can take long and would not complete the earlier one.
+ */
+export function refusalOfLagging(
+  log: KernelLog,
+  command: HistoryCommand,
+  target: Target,
+): CommandResult | undefined {
+  const lag = lagOf(target.condition);
+  if (lag === '' || command.words.includes('--force')) return undefined;
+  if (!target.isBeforeRestart && target.count >= log.history.head.count) return undefined;
+  const why = `The state ${target.when} was not saved whole: the changes of ${lag} were not saved yet.`;
+  return needingForce(log, command, target, [why]);
+}
+
+function needingForce(
+  log: KernelLog,
+  { name, words }: HistoryCommand,
+  target: Target,
+  reasons: readonly string[],
+): CommandResult {
+  const needsForce = [`Nothing was ${name === 'undo' ? 'undone' : 'restored'}.`, ...reasons].join(
+    '\n',
+  );
+  const earlier = name === 'undo' && wholeStateBefore(log, target);
+  const hint = `To ${name} anyway: ${[`%${name}`, ...words, '--force'].join(' ')}`;
+  const text = [needsForce, earlier, hint].filter(Boolean).join('\n');
+  return { text, change: { is: 'none' }, isRefused: true, needsForce };
+}
+
+/** Whether the history has no room for the present state, so that the user could not return. */
+function isFinal({ table, whyOff }: StateChangeDependencies, target: Target): boolean {
+  const { history, units } = table.log;
+  const named = history.named.map((state) => history.tableOf(state));
+  return whyOff !== '' || !new Room(table.historyLimits, [target.units, ...named]).admits(units);
+}
+
+/** The sentences that say why the change needs `--force`. */
+function reasonsAgainst(
+  parts: StateChangeDependencies,
+  { target, plan: { obstacles, worse } }: Attempt,
+  unsaved: readonly string[],
+  successor: SuccessorResult,
+): string[] {
+  const { table, whyOff } = parts;
+  const { when, selection } = target;
+  const sentence = (start: string, all: readonly string[] = [], separator = '; '): string[] =>
+    all.length === 0 ? [] : [`${start}: ${listText(all, separator)}.`];
+  const noReturn =
+    whyOff !== ''
+      ? `You could not return. ${whyOff}`
+      : `You could not return, because the current state does not fit into the history (undoMb: ${sizeText(table.historyLimits.bytes)}).`;
+  return [
+    ...sentence('This would be lost', [...unsaved, ...obstacles.losses]),
+    ...sentence('The copy may differ from what you have now', worse),
+    ...sentence(`The state ${when} was not saved whole`, obstacles.gaps),
+    ...sentence(
+      `These did not exist ${when}, and would go on using the present objects unless you delete them first`,
+      selection?.detached,
+      ', ',
+    ),
+    ...(successor.is === 'unloadable'
+      ? sentence(`A new process cannot load the state ${when}`, successor.problems)
+      : []),
+    // The command itself is cell 1 in a kernel that has nothing to return to.
+    ...(table.log.count > 1 && isFinal(parts, target) ? [noReturn] : []),
+  ];
+}

@@ -1,0 +1,120 @@
+import { randomBytes } from 'node:crypto';
+import { z } from 'zod';
+import { NbosError } from '../../../core/errors.ts';
+import { isVariable } from '../../log/delta.ts';
+import type { Unit } from '../../log/entries.ts';
+import type { Condition } from '../../log/history-format.ts';
+import type { KernelLog } from '../../log/kernel-log.ts';
+import { NO_PINS, pinFieldsOf, pinsOf } from '../../log/pins.ts';
+import { isSameUnit } from './plan.ts';
+import { currentTarget, listText, type Target, unsavedValues } from './target.ts';
+
+/** `%restore` is an undo to a state that mixes the present variables with some of another state. */
+
+/** Some names of a unit, with the skeleton of a unit that loads only those. */
+const UNIT_PART = z.object({
+  id: z.string(),
+  names: z.array(z.string()),
+  skeleton: z.object({
+    hash: z.string().regex(/^[0-9a-f]{64}$/),
+    bytes: z.int().min(0),
+    mac: z.string(),
+    inline: z.base64(),
+  }),
+});
+
+/** The answer of the helper's `selection.py`. User code could have forged it. */
+export const UNIT_SELECTION = z.object({
+  /** The units that come from the source. */
+  brought: z.array(UNIT_PART),
+  /** Ids of the present units that have a name or a class which is brought. */
+  replaced: z.array(z.string()),
+  /** What is left of those units. */
+  staying: z.array(UNIT_PART),
+  detached: z.array(z.string()),
+  needsGpu: z.boolean(),
+});
+export type UnitSelection = z.infer<typeof UNIT_SELECTION>;
+
+/** @throws NbosError request-refused unless the source has saved all of `names` */
+export function checkNames(source: Target, names: readonly string[]): void {
+  const saved = [...source.units.values()].filter(({ kind }) => kind !== 'ambient');
+  const known = saved.flatMap((unit) => unit.names).filter(isVariable);
+  for (const name of names) {
+    const unsaved = source.condition.unreplicated.find((each) => each.name === name);
+    const isUnsaved = unsavedValues(source.condition).some((each) => each.name === name);
+    if (isUnsaved || (unsaved !== undefined && !known.includes(name)))
+      throw new NbosError(
+        'request-refused',
+        `${name} was not saved ${source.when}: ${unsaved!.reason}.`,
+      );
+    if (!known.includes(name))
+      throw new NbosError(
+        'request-refused',
+        `There was no variable ${name} ${source.when}.`,
+        known.length > 0 ? `That state has: ${listText(known.toSorted())}.` : undefined,
+      );
+  }
+}
+
+/** The present state, with the selected units of `source` in place of its own. */
+export function mixedTarget(
+  log: KernelLog,
+  source: Target,
+  names: readonly string[],
+  { brought, replaced, staying, detached, needsGpu }: UnitSelection,
+): Target {
+  const units = new Map(log.units);
+  const stayingParts = new Map(staying.map((part) => [part.id, part]));
+  const present = replaced.flatMap((id) => log.units.get(id) ?? []);
+  const arriving: Unit[] = [];
+  for (const unit of present) {
+    const part = stayingParts.get(unit.id);
+    if (part === undefined) units.delete(unit.id);
+    else units.set(unit.id, withOnly(unit, part));
+  }
+  for (const part of brought) {
+    const unit = source.units.get(part.id)!;
+    const same = present.find((each) => isSameUnit(unit, each));
+    const id = same?.id ?? `u${randomBytes(6).toString('hex')}`;
+    units.set(id, same ?? { ...withOnly(unit, part), id });
+    if (same === undefined) arriving.push(units.get(id)!);
+  }
+  const arrivals = new Set(arriving.flatMap((unit) => unit.names));
+  const companions = [...arrivals].filter((name) => !names.includes(name));
+  const stateBytes = Math.max(0, log.stateBytes + bytesOf(units) - bytesOf(log.units));
+  return {
+    ...currentTarget(log),
+    when: source.when,
+    units,
+    condition: { ...mixedCondition(log.condition, source.condition, arrivals), stateBytes },
+    selection: { names, companions, detached, needsGpu },
+  };
+}
+
+/** The unit itself if the part has all its names, or else a remainder that wraps the unit. */
+function withOnly(unit: Unit, { names, skeleton }: UnitSelection['brought'][number]): Unit {
+  if (names.length === unit.names.length) return unit;
+  const { values: _values, ...rest } = unit;
+  const kind = names.length === 0 ? 'definition' : unit.kind;
+  return { ...rest, kind, names, skeleton, buffers: [unit.skeleton, ...unit.buffers] };
+}
+
+/** What is known of the arriving variables comes from the source, as do the cells that it lacks. */
+function mixedCondition(now: Condition, source: Condition, arrivals: Set<string>): Condition {
+  const isIncomplete = (kind: string): boolean => kind === 'lag' || kind === 'unrecorded';
+  const pins = [
+    ...pinsOf(now).filter(({ variable }) => !arrivals.has(variable)),
+    ...pinsOf(source).filter(({ variable, kind }) => arrivals.has(variable) || isIncomplete(kind)),
+  ];
+  const unreplicated = [
+    ...now.unreplicated.filter(({ name }) => !arrivals.has(name)),
+    ...source.unreplicated.filter(({ name }) => arrivals.has(name)),
+  ];
+  return { ...now, ...NO_PINS, ...pinFieldsOf(pins), unreplicated };
+}
+
+function bytesOf(units: ReadonlyMap<string, Unit>): number {
+  const blobs = [...units.values()].flatMap(({ skeleton, buffers }) => [skeleton, ...buffers]);
+  return blobs.reduce((sum, { bytes }) => sum + bytes, 0);
+}

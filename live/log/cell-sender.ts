@@ -1,0 +1,38 @@
+import { parseObject } from '../jupyter/fields.ts';
+import { isFromGuest } from '../jupyter/guest.ts';
+import { bytesOf } from '../jupyter/headers.ts';
+import type { SubmitEntry } from './entries.ts';
+
+/** The client that has sent a cell. */
+export interface CellSender {
+  readonly kind: (typeof SENDER_KINDS)[number];
+  /** The beginning of the client's Jupyter session id. */
+  readonly session: string;
+}
+
+export const SENDER_KINDS = ['notebook', 'exec', 'other'] as const;
+const SESSION_CHARS = 64;
+
+/** The flags under `nbos` in a request's metadata that tell how an undo was asked for. */
+interface RequestFlags {
+  /** `nbos exec --cells` has read the cell from the notebook's file. */
+  readonly isFromFile?: boolean;
+  /** The user has chosen the command from a menu, and knows of the cells that still run. */
+  readonly isFromMenu?: boolean;
+}
+
+export function flagsOf({ metadata }: SubmitEntry): RequestFlags {
+  return Object(parseObject(bytesOf(metadata))?.['nbos']);
+}
+
+export function senderOf(submit: SubmitEntry): CellSender {
+  const session = submit.session.slice(0, SESSION_CHARS);
+  if (isFromGuest(submit)) return { kind: 'exec', session };
+  const isNotebook = /"(cellId|isFromMenu)"/.test(submit.metadata);
+  return { kind: isNotebook ? 'notebook' : 'other', session };
+}
+
+/** A notebook gets a new session with each page load, and `nbos exec` with each command. */
+export function isSameClient(a: CellSender, b: CellSender): boolean {
+  return a.kind === b.kind && a.kind !== 'other' ? true : a.session === b.session;
+}
