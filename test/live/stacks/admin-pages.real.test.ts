@@ -45,7 +45,7 @@ function fetchAs(name: string, method: string, path: string, body?: object): Pro
 
 async function newPage(): Promise<Page> {
   const permissions = ['clipboard-read', 'clipboard-write'];
-  const page = await (await browser.newContext({ permissions })).newPage();
+  const page = await (await browser.newContext({ permissions, timezoneId: 'UTC' })).newPage();
   page.on('dialog', (dialog) => void dialog.accept());
   return page;
 }
@@ -221,6 +221,43 @@ check(
     }
     client.send('stdin', 'input_reply', { value: '' });
     await running.done;
+  },
+);
+
+check(
+  'a wait is listed for its owner and the administrator, and found after a restart',
+  async () => {
+    await system.nbos(['quota', 'bob', '--gpus', '1']);
+    const clientOf = async (path: string) => {
+      const session = { path, type: 'notebook', kernel: { name: 'python3' } };
+      const { kernel } = (await (
+        await fetchAs('bob', 'POST', '/api/sessions', session)
+      ).json()) as { kernel: { id: string } };
+      return system.client(kernel.id);
+    };
+    const first = await clientOf('bob/first.ipynb');
+    const second = await clientOf('bob/second.ipynb');
+    const holding = first.execute('input()', { allowStdin: true });
+    await admin.getByRole('row', { name: /first\.ipynb.*Running/ }).waitFor();
+    const waiting = second.execute('pass');
+    const waits = admin.getByRole('region', { name: 'Longest waits' });
+    const row = waits.getByRole('row', { name: /second\.ipynb, cell 0/ });
+    await row.getByText('so far').waitFor();
+    await checkLayouts(admin, 'live-wait');
+    first.send('stdin', 'input_reply', { value: '' });
+    await Promise.all([holding.done, waiting.done]);
+    await row.getByText('so far').waitFor({ state: 'detached' });
+    assert.not.match(await ann.content(), /second\.ipynb/);
+    await restartGateway();
+    await row.getByText('that the user may hold at once').waitFor();
+    await row.getByRole('link').click();
+    await admin.getByText(/^Viewing the past: .* UTC$/).waitFor();
+    await admin
+      .locator('.notebook details[open] .status')
+      .getByText(/waiting/i)
+      .waitFor();
+    for (const { id, user } of (await system.status()).kernels)
+      if (user === 'bob') await system.fetch(`/api/kernels/${id}?final`, { method: 'DELETE' });
   },
 );
 

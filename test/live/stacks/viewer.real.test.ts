@@ -95,9 +95,9 @@ testWithPart(
         );
 
         const own = cells.filter(({ session_id: session }) => session === longest[0]!.session_id);
-        const last = Number(own.at(-1)!.submit_ms);
+        const last = Number(own.at(-1)!.submit_ms) + Number(own.at(-1)!.delay_ms);
         await page.goto(
-          new URL(`?at=${last + 1}&range=10min&notebook=${own[0]!.session_id}`, link).href,
+          new URL(`?at=${last}&range=10min&notebook=${own[0]!.session_id}`, link).href,
         );
         await page
           .locator('.cell')
