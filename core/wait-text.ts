@@ -59,6 +59,25 @@ const ORIGINS: Readonly<Record<NonNullable<Shortage['origin']>, string>> = {
   'earlier-size': 'The notebook had that much before it gave way.',
 };
 
+/** Who reads an explanation: the cell's owner, or somebody else, such as an administrator. */
+export type Reader = 'owner' | 'other';
+
+/** The explanations that address the owner, for other readers. */
+const FOR_OTHERS: Readonly<Partial<Record<Cause | Objection, string>>> = {
+  quota: "Its owner's other cells have all the GPUs that the owner may hold at once.",
+  'sweep-unmeasured':
+    "It starts once the GPU memory of its owner's previous job has been measured.",
+  'sweep-full': `At most ${MAX_JOBS_PER_GPU} jobs of one user share one GPU.`,
+  'equal-use':
+    'Its owner has used about as much GPU time lately as a user who is running, so they take turns.',
+  'more-use': 'Its owner has used more GPU time lately than a user who is running.',
+  'more-of-share':
+    'Its owner has used a larger part of their share of GPU time lately than a user who is running.',
+  'own-work': "Its owner's other cells or jobs have the GPUs.",
+  priority: 'Its owner has a lower priority than a user who is running.',
+  prompt: 'Its GPUs are lent out while it waits for its owner.',
+};
+
 export const FREE_GPU_ADVICE =
   'Another GPU is free. To move there with your variables, interrupt this cell and run it again.';
 
@@ -69,9 +88,15 @@ export const FREE_GPU_ADVICE =
 export function waitText(
   { cause, shortage, objection }: WaitReport,
   gbText: (mb: number) => string,
+  reader: Reader = 'owner',
 ): string {
   const figures = shortage === undefined ? [] : shortageText(shortage, gbText);
-  return [...figures, CAUSES[cause], objection && OBJECTIONS[objection]].filter(Boolean).join(' ');
+  const own = reader === 'owner' ? {} : FOR_OTHERS;
+  const reasons = [
+    own[cause] ?? CAUSES[cause],
+    objection && (own[objection] ?? OBJECTIONS[objection]),
+  ];
+  return [...figures, ...reasons].filter(Boolean).join(' ');
 }
 
 function shortageText(

@@ -1,7 +1,9 @@
 import { signal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
+import { isHeldUp } from '../core/status/notebook-state.ts';
 import type { MigrateAnswer } from '../live/api/admin-types.ts';
 import { ask } from './ask.ts';
+import { status } from './follow.ts';
 import { view } from './model/model.ts';
 import type { NotebookRow } from './rows.ts';
 
@@ -22,6 +24,8 @@ interface Action {
 const kernel = (id: string): string => `api/kernels/${encodeURIComponent(id)}`;
 const own = (id: string): string => `nbos/kernels/${encodeURIComponent(id)}`;
 
+const isOthers = (row: NotebookRow): boolean => row.user !== status.value?.user?.id;
+
 const ACTIONS = {
   interrupt: {
     title: 'Interrupt',
@@ -32,7 +36,7 @@ const ACTIONS = {
           'keep their current values.',
     losesHeld: false,
     whyNot: ({ state }) =>
-      ['running', 'waiting', 'suspended'].includes(state) ? '' : 'No cell is running or waiting.',
+      state.is === 'running' || isHeldUp(state) ? '' : 'No cell is running or waiting.',
     doing: 'Interrupting …',
     run: async (id) => {
       await ask(`${kernel(id)}/interrupt`, 'POST');
@@ -41,8 +45,10 @@ const ACTIONS = {
   },
   restart: {
     title: 'Restart',
-    warning: () =>
-      'Any running cell stops, and all variables are lost. The notebook file is not changed.',
+    warning: (row) =>
+      isOthers(row) && row.kernel?.keptDays
+        ? `Any running cell stops, and the kernel starts empty. ${row.user} is told who did this, and can get the saved variables back for ${row.kernel.keptDays} days.`
+        : 'Any running cell stops, and all variables are lost. The notebook file is not changed.',
     losesHeld: false,
     whyNot: (row) => (row.kernel?.job ? 'Start a job again with nbos run.' : ''),
     doing: 'Restarting …',
@@ -108,6 +114,8 @@ export interface Deed {
   readonly name: string;
   readonly text: string;
   readonly state: 'doing' | 'done' | 'failed';
+  /** the gateway has recorded it as an intervention, which has its own line under Activity */
+  readonly isRecorded: boolean;
 }
 
 const MAX_DEEDS = 100;
@@ -123,7 +131,8 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
   const number = (deeds.value[0]?.number ?? 0) + 1;
   const notify = (state: Deed['state'], text: string): void => {
     const others = deeds.value.filter((deed) => deed.number !== number);
-    const deed = { number, at: Date.now(), id, name: notebook, text, state };
+    const isRecorded = state === 'done' && name !== 'move' && isOthers(row);
+    const deed = { number, at: Date.now(), id, name: notebook, text, state, isRecorded };
     deeds.value = [deed, ...others].slice(0, MAX_DEEDS);
   };
   notify('doing', doing);

@@ -1,6 +1,7 @@
 import { signal } from '@preact/signals';
 import { type Deed, deeds } from './actions.tsx';
-import { KINDS, type Kind, type Line, linesOf } from './happenings.ts';
+import { interventionLine, KINDS, type Kind, type Line, linesOf } from './happenings.ts';
+import { useInterventions } from './interventions.ts';
 import type { Happening } from './model/view.ts';
 import { clockText } from './moments.ts';
 import { choose } from './state.tsx';
@@ -12,17 +13,24 @@ const kind = signal<Kind>('all');
 /** The activity log: events with their reasons, newest first. */
 export function Activity({
   happenings,
+  until,
   open,
   viewer,
 }: {
   /** undefined while the page is loading */
   happenings: readonly Happening[] | undefined;
+  /** the past moment that the page shows, if any */
+  until: number | undefined;
   /** ids of the open notebooks, whose names are clickable in the log */
   open: ReadonlySet<string>;
   /** the signed-in user, whose own lines need no name */
   viewer: string | undefined;
 }) {
-  const lines = [...linesOf(happenings ?? []), ...deeds.value.map(ofDeed)]
+  const actions = [
+    ...useInterventions().map(interventionLine),
+    ...deeds.value.filter(({ isRecorded }) => !isRecorded).map(ofDeed),
+  ].filter(({ at }) => until === undefined || at <= until);
+  const lines = [...linesOf(happenings ?? []), ...actions]
     .filter((line) => kind.value === 'all' || line.kind === kind.value)
     .filter(({ user = '', name, text }) =>
       `${user} ${name} ${text}`.toLowerCase().includes(wanted.value),

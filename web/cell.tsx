@@ -1,18 +1,13 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { REFUSALS } from '../core/reasons.ts';
+import { isFailure } from '../core/status/outcome.ts';
+import { outcomeLabel, STATE_WORDS } from '../core/status/words.ts';
 import type { CellRecord } from '../live/api/admin-types.ts';
 import type { CellView } from './model/view.ts';
 import { Output } from './output.tsx';
 import { type Part, STEP_WORDS, timeText, wayText } from './words.ts';
 
-const STATUS_WORDS = {
-  waiting: 'waiting',
-  running: 'running',
-  completed: 'done',
-  aborted: 'aborted',
-  rejected: 'rejected',
-} as const;
 const PARTS: Readonly<Record<Part, string>> = {
   wait: 'waiting',
   prepare: 'preparing',
@@ -33,11 +28,10 @@ interface CellProps {
 
 /** One cell: its steps from submission to reply, why it waited, and its output. */
 export function Cell({ cell, record, path, isFirst, isChosen }: CellProps) {
-  const { status } = cell;
-  const isOpen = status === 'waiting' || status === 'running';
+  const { state, outcome = { is: 'unknown' }, steps } = cell;
+  const hasBegun = state?.is !== 'waiting' || steps.some(({ step }) => step === 'run');
   const code = (record?.code ?? '').trim();
   const [line = ''] = code.split('\n');
-  const failed = record?.state === 'error' && status === 'completed';
   // Ask the gateway for a cell's output only while its details are open.
   const isShown = useSignal(isFirst);
   const total = cell.steps.reduce((sum, { ms }) => sum + ms, 0);
@@ -55,8 +49,8 @@ export function Cell({ cell, record, path, isFirst, isChosen }: CellProps) {
       }}
     >
       <summary>
-        <span class={`status ${failed ? 'failed' : status}`}>
-          {failed ? 'error' : cell.isSuspended ? 'suspended' : STATUS_WORDS[status]}
+        <span class={`status ${state?.is ?? (isFailure(outcome) ? 'failed' : '')}`}>
+          {state ? STATE_WORDS[state.is] : outcomeLabel(outcome)}
         </span>
         <span class="number">cell {cell.cell}</span>
         <code>{line}</code>
@@ -73,9 +67,7 @@ export function Cell({ cell, record, path, isFirst, isChosen }: CellProps) {
           <Way cell={cell} total={total} />
           <p>{wayText(cell)}</p>
           {cell.refusals.length > 0 && <Refusals cell={cell} />}
-          {path !== '' && (status !== 'waiting' || cell.isSuspended) && (
-            <Output path={path} isOpen={isOpen} />
-          )}
+          {path !== '' && hasBegun && <Output path={path} isOpen={state !== undefined} />}
         </>
       )}
     </details>

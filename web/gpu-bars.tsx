@@ -1,11 +1,12 @@
 import { usedMb } from '../core/gpus/usage.ts';
+import { isHeldUp } from '../core/status/notebook-state.ts';
 import {
+  holderText,
   type NamedGpu,
   type NamedHolder,
   type NamedUsage,
   parkedText,
   queueText,
-  stateText,
   whatText,
 } from '../live/api/gpu-usage.ts';
 import { gbText } from '../live/wire/gpu-memory.ts';
@@ -63,7 +64,13 @@ export function GpuBars({ hosts, usage, summaryOf, canChoose = false }: BarsProp
       </ul>
       <Listed title="Outside NotebookOS" kind="outside" holders={programs} canChoose={false} />
       <Listed title="Parked in RAM" kind="parked" holders={usage.parked} canChoose={canChoose} />
-      <Listed title="Waiting" kind="queued" holders={usage.waiting} canChoose={canChoose} />
+      <Listed
+        title="Waiting"
+        kind="queued"
+        holders={[...usage.waiting, ...(usage.heldUp ?? [])]}
+        queued={usage.waiting.length}
+        canChoose={canChoose}
+      />
     </>
   );
 }
@@ -116,9 +123,11 @@ function Gpu({ gpu, note, canChoose }: { gpu: NamedGpu; note: string; canChoose:
             <Segment
               key={holder.kernel ?? at}
               holder={holder}
-              kind={holder.state}
+              kind={
+                holder.notebookState && isHeldUp(holder.notebookState) ? 'waiting' : holder.state
+              }
               place={place}
-              state={stateText(holder)}
+              state={holderText(holder)}
               share={shareOf(holder)}
               canChoose={canChoose}
             />
@@ -133,10 +142,12 @@ interface ListedProps {
   title: string;
   kind: 'outside' | 'parked' | 'queued';
   holders: readonly NamedHolder[];
+  /** how many of the first holders are in the queue for GPUs */
+  queued?: number;
   canChoose: boolean;
 }
 
-function Listed({ title, kind, holders, canChoose }: ListedProps) {
+function Listed({ title, kind, holders, queued = 0, canChoose }: ListedProps) {
   if (holders.length === 0) return null;
   const more = holders.length - MAX_LISTED_HOLDERS;
   return (
@@ -151,7 +162,7 @@ function Listed({ title, kind, holders, canChoose }: ListedProps) {
             holder={holder}
             kind={kind}
             place={title}
-            state={kind === 'queued' ? queueText(holder, at) : parkedText(holder)}
+            state={at < queued ? queueText(holder, at) : parkedText(holder)}
             canChoose={canChoose}
           />
         ))}

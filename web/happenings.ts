@@ -1,5 +1,8 @@
 import { reasonText } from '../core/reasons.ts';
+import { isFailure } from '../core/status/outcome.ts';
+import { AWAITED_WORDS, outcomePredicate, STATE_WORDS, stateText } from '../core/status/words.ts';
 import { gpusText } from '../core/text.ts';
+import { ACTION_WORDS, type Intervention } from '../live/api/interventions.ts';
 import { jobIdOf } from '../live/api/job-name.ts';
 import type { Happening, HappeningKind } from './model/view.ts';
 import { nameOf } from './words.ts';
@@ -10,7 +13,7 @@ export const KINDS = {
   cells: 'Cells',
   notebooks: 'Notebooks',
   hosts: 'Hosts',
-  deeds: 'My actions',
+  deeds: 'Actions',
 } as const;
 export type Kind = keyof typeof KINDS;
 
@@ -19,7 +22,13 @@ const KIND_OF: Readonly<Record<HappeningKind, Kind>> = {
   'host-down': 'hosts',
   'host-suspect': 'hosts',
   opened: 'notebooks',
+  closing: 'notebooks',
   closed: 'notebooks',
+  hibernated: 'notebooks',
+  moved: 'notebooks',
+  restored: 'notebooks',
+  held: 'cells',
+  begun: 'cells',
   migrate: 'notebooks',
   'replica-lost': 'notebooks',
   park: 'notebooks',
@@ -59,35 +68,48 @@ export interface Line {
 export function linesOf(happenings: readonly Happening[]): Line[] {
   const placeOf = ({ at, host }: Happening): string => `${at} ${host}`;
   const lost = new Set(happenings.filter(({ kind }) => kind === 'host-down').map(placeOf));
-  return withoutChecks(happenings)
+  return withoutFalseStarts(happenings)
     .filter((each) => each.kind !== 'replica-lost' || !lost.has(placeOf(each)))
     .flatMap(lineOf);
 }
 
 /**
- * The scheduler starts a cell without GPUs so that the kernel can check its code, and starts it
- * again if it needs some. Drops the first of those two starts from events that are newest first.
+ * Drops each start after which the cell's code did not begin, from events that are newest first. The
+ * scheduler starts a cell without GPUs so that the kernel can check its code, and starts it again if
+ * it needs some. A started cell may also be held on its host.
  */
-function withoutChecks(happenings: readonly Happening[]): Happening[] {
-  const startsLater = new Set<string>();
-  return happenings.filter(({ kind, notebook, gpus }) => {
-    const isCheck = kind === 'start' && gpus === 0 && startsLater.has(notebook);
-    if (kind === 'start' || kind === 'wait') startsLater.add(notebook);
-    else if (kind === 'reply') startsLater.delete(notebook);
-    return !isCheck;
+function withoutFalseStarts(happenings: readonly Happening[]): Happening[] {
+  const following = new Map<string, Happening>();
+  return happenings.filter((happening) => {
+    const { kind, notebook, gpus } = happening;
+    if (KIND_OF[kind] !== 'cells') return true;
+    const next = following.get(notebook);
+    following.set(notebook, happening);
+    if (kind !== 'start' || next === undefined) return true;
+    const isCheck =
+      next.kind === 'start' || (next.kind === 'wait' && next.detail !== 'needed-gpus');
+    return next.kind !== 'held' && !(gpus === 0 && isCheck);
   });
+}
+
+export function interventionLine({ at, by, action, user, kernel, path }: Intervention): Line {
+  const name = titleOf(path, kernel, user);
+  const text = `was ${ACTION_WORDS[action]} by ${by}`;
+  return { key: `by ${at}`, at, kind: 'deeds', notebook: kernel, user, name, text, isBad: false };
 }
 
 /** Converts an event to a log line, or to none if the user may not see the event's notebook. */
 function lineOf(happening: Happening): Line[] {
-  const { number, at, kind: what, host, notebook, path, user = '', detail } = happening;
-  if (notebook !== '' && path === undefined) return [];
-  const text = (jobIdOf(path ?? '') && jobTextOf(happening)) || textOf(happening);
+  const { number, at, kind: what, host, notebook, path, user = '', detail, outcome } = happening;
+  const isJob = jobIdOf(path ?? '') !== undefined;
+  // A job's outcome has its own line, so the end of its kernel needs none.
+  if ((notebook !== '' && path === undefined) || (isJob && what === 'closed')) return [];
+  const text = (isJob && jobTextOf(happening)) || textOf(happening);
   const isLost = what === 'replica-lost' || (what === 'host-down' && detail === 'lost');
-  const isBad = isLost || detail === 'aborted';
+  const isBad = isLost || (outcome !== undefined && isFailure(outcome));
   const name =
     path === undefined ? `Host ${host.replace(/^host /, '')}` : titleOf(path, notebook, user);
-  return [{ notebook, user, name, key: String(number), at, kind: KIND_OF[what], text, isBad }];
+  return [{ notebook, user, name, key: `${at} ${number}`, at, kind: KIND_OF[what], text, isBad }];
 }
 
 /** Beside its owner's name, a job is better known by its program than by its id. */
@@ -99,20 +121,31 @@ function titleOf(path: string, id: string, user: string): string {
   return OWN_PROGRAMS.get(program) ?? `job ${program}`;
 }
 
-function jobTextOf({ kind, host, gpus, detail }: Happening): string | undefined {
+function jobTextOf({ kind, host, gpus, detail, outcome }: Happening): string | undefined {
   if (detail === 'adopted') return undefined;
+  if (outcome !== undefined) return outcomePredicate(outcome);
+  const started = `started${placeText(host, gpus)}`;
   const texts: Partial<Record<Happening['kind'], string>> = {
     opened: 'entered the queue',
-    closed: 'left its host',
-    start: `started on ${host}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`,
+    start: started,
+    begun: started,
     suspend: 'was suspended for other work',
     resume: `resumed on ${host}`,
-    reply: detail === 'completed' ? 'ended' : 'was stopped',
   };
   return texts[kind];
 }
 
-function textOf({ kind: what, host, gpus, detail }: Happening): string {
+function placeText(host: string, gpus: number): string {
+  return `${host === '' ? '' : ` on ${host}`}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
+}
+
+function textOf({
+  kind: what,
+  host,
+  gpus,
+  detail,
+  outcome = { is: 'unknown' },
+}: Happening): string {
   switch (what) {
     case 'host-up':
       return 'joined';
@@ -122,8 +155,18 @@ function textOf({ kind: what, host, gpus, detail }: Happening): string {
       return 'missed heartbeats, and gets no new work until it responds';
     case 'opened':
       return 'was opened';
+    case 'closing':
+      return `began ${stateText({ is: 'saving', before: 'shutdown' })}`;
     case 'closed':
       return 'was shut down';
+    case 'hibernated':
+      return STATE_WORDS.hibernated;
+    case 'moved':
+      return `left ${detail}`;
+    case 'restored':
+      return `returned from the store to ${detail}`;
+    case 'held':
+      return `had to wait for ${AWAITED_WORDS[gpus > 0 ? 'handover' : 'kernel']}`;
     case 'migrate':
       return `began moving a replica to ${host}`;
     case 'replica-lost':
@@ -131,8 +174,9 @@ function textOf({ kind: what, host, gpus, detail }: Happening): string {
     case 'wait':
       return `had to wait: ${reasonText(detail)}`;
     case 'start':
+    case 'begun':
       if (detail === 'adopted') return `had unfinished work on ${host} when the gateway started`;
-      return `started a cell${host === '' ? '' : ` on ${host}`}${gpus === 0 ? '' : ` with ${gpusText(gpus)}`}`;
+      return `started a cell${placeText(host, gpus)}`;
     case 'park':
       return 'was parked in RAM to make room';
     case 'return':
@@ -142,7 +186,7 @@ function textOf({ kind: what, host, gpus, detail }: Happening): string {
     case 'resume':
       return `resumed its cell on ${host}`;
     case 'reply':
-      if (detail === 'completed') return 'finished a cell';
-      return `had a cell ${detail === 'aborted' ? 'aborted' : 'rejected'}`;
+      if (outcome.is === 'succeeded') return 'finished a cell';
+      return `had a cell that ${outcomePredicate(outcome)}`;
   }
 }

@@ -1,4 +1,6 @@
 import { memoryTotals } from '../core/gpus/usage.ts';
+import { countStates, isHeldUp } from '../core/status/notebook-state.ts';
+import { totalsOf } from '../core/status/words.ts';
 import { type FullDisk, fullDiskText } from '../live/api/disks.ts';
 import type { NamedUsage } from '../live/api/gpu-usage.ts';
 import { sizeText } from './gpu-bars.tsx';
@@ -6,6 +8,8 @@ import type { ViewTotals } from './model/view.ts';
 import { type Fault, faultsOf, type HostRow, type NotebookRow } from './rows.ts';
 
 const IN_SERVICE: readonly HostRow['state'][] = ['up', 'reserved', 'suspect'];
+
+const ALWAYS_COUNTED = ['running', 'waiting', 'idle', 'hibernated'] as const;
 
 interface HealthProps {
   hosts: readonly HostRow[];
@@ -16,9 +20,10 @@ interface HealthProps {
   fullDisks: readonly FullDisk[];
   /** the doctor's current findings, for administrators */
   problems: readonly Fault[];
-  waitingJobs: number;
-  /** number of hibernated notebooks */
-  asleep: number;
+  /** the waiting jobs that have no row among `notebooks` */
+  unlistedJobs: number;
+  /** true if the run has recorded only its totals, so that there are no rows to count */
+  lacksRows: boolean;
   /** true if the page shows a past moment; faults and advice are then omitted */
   isPast: boolean;
   /** true while the page gets no updates from the gateway */
@@ -33,8 +38,8 @@ export function Health({
   totals,
   fullDisks,
   problems,
-  waitingJobs,
-  asleep,
+  unlistedJobs,
+  lacksRows,
   isPast,
   isStale,
 }: HealthProps) {
@@ -43,12 +48,15 @@ export function Health({
     : [...faultsOf(hosts, notebooks), ...fullDisks.map(fullDiskText), ...problems];
   const inService = hosts.filter(({ state }) => IN_SERVICE.includes(state)).length;
   const { gpus = 0, boundGpus = 0, running = 0, waiting = 0 } = totals ?? {};
-  const idle = (totals?.notebooks ?? 0) - running - waiting - asleep - usage.parked.length;
+  const counts = lacksRows
+    ? { running, waiting, idle: (totals?.notebooks ?? 0) - running - waiting }
+    : countStates(notebooks.map(({ state }) => state));
   return (
     <section class="health" aria-label="System status">
       <div role="status">
         <Verdict
           faults={faults}
+          heldUp={notebooks.filter(({ state }) => isHeldUp(state)).length}
           isBusy={waiting > 0 && boundGpus >= gpus}
           isPast={isPast}
           isStale={isStale}
@@ -59,12 +67,12 @@ export function Health({
       ) : (
         <ul class="totals">
           <InUse usage={usage} totals={totals} />
-          <Total value={running} what="running" />
-          <Total value={waiting} what="waiting" />
-          {waitingJobs > 0 && !isPast && <Total value={waitingJobs} what="in the job queue" />}
-          <Total value={Math.max(0, idle)} what="idle" />
-          {usage.parked.length > 0 && <Total value={usage.parked.length} what="parked" />}
-          <Total value={asleep} what="hibernated" />
+          {totalsOf(counts, ALWAYS_COUNTED).map(({ count, word }) => (
+            <Total key={word} value={count} what={word} />
+          ))}
+          {unlistedJobs > 0 && !isPast && (
+            <Total value={unlistedJobs} what="more in the job queue" />
+          )}
           <li>
             <b>
               {hosts.length === 0 ? totals.hosts : inService}{' '}
@@ -98,13 +106,15 @@ function InUse({ usage, totals }: { usage: NamedUsage; totals: ViewTotals }) {
 
 interface VerdictProps {
   faults: readonly Fault[];
+  /** how many of the table's rows wait or are suspended */
+  heldUp: number;
   /** true if cells are waiting and all GPUs are in use */
   isBusy: boolean;
   isPast: boolean;
   isStale: boolean;
 }
 
-function Verdict({ faults, isBusy, isPast, isStale }: VerdictProps) {
+function Verdict({ faults, heldUp, isBusy, isPast, isStale }: VerdictProps) {
   if (isPast)
     return (
       <p>
@@ -115,6 +125,15 @@ function Verdict({ faults, isBusy, isPast, isStale }: VerdictProps) {
     return (
       <p>
         <b>The current state is unknown.</b> These are the last known figures.
+      </p>
+    );
+  if (faults.length === 0 && heldUp > 0)
+    return (
+      <p class="verdict">
+        <b>{heldUp === 1 ? '1 notebook or job is' : `${heldUp} notebooks or jobs are`} held up.</b>{' '}
+        {isBusy
+          ? 'All GPUs are busy: waiting cells start as GPUs become free.'
+          : 'No fault is known. The table says why.'}
       </p>
     );
   if (faults.length === 0)

@@ -2,14 +2,20 @@ import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import type { SystemStatus, UserUsage } from '../live/api/admin-types.ts';
 import type { NamedUsage } from '../live/api/gpu-usage.ts';
+import { interventionText } from '../live/api/interventions.ts';
 import { ClosedNotebooks } from './closed.tsx';
 import { GpuBars } from './gpu-bars.tsx';
 import { freeGpusText, usageRows } from './home-text.ts';
+import { useInterventions } from './interventions.ts';
 import { Jobs } from './jobs.tsx';
+import { momentText } from './moments.ts';
 import { usePolled } from './polled.ts';
 import type { HostRow, NotebookRow } from './rows.ts';
 import { State } from './state.tsx';
+import { nameOf } from './words.ts';
 
+const SHOWN_MS = 7 * 86_400_000;
+const MAX_SHOWN = 5;
 const opened = signal('');
 
 /**
@@ -34,6 +40,7 @@ export function Home({ status, hosts, usage, notebooks }: HomeProps) {
   return (
     <main class="home">
       <div class="column">
+        <Interventions />
         <Card title="My notebooks">
           {own.length === 0 && <p class="empty">You have no open notebook.</p>}
           {own.map(({ id, name, state, why, kernel }) => (
@@ -67,6 +74,25 @@ export function Home({ status, hosts, usage, notebooks }: HomeProps) {
         <ClosedNotebooks />
       </div>
     </main>
+  );
+}
+
+/** What administrators have lately done to the user's work, newest first. */
+function Interventions() {
+  const recent = useInterventions().filter(({ at }) => Date.now() - at < SHOWN_MS);
+  if (recent.length === 0) return null;
+  return (
+    <Card title="Done by administrators">
+      {recent
+        .slice(-MAX_SHOWN)
+        .reverse()
+        .map((each) => (
+          <article key={each.at}>
+            {interventionText(each, nameOf({ path: each.path, id: each.kernel }))}
+            <small>{momentText(each.at)}</small>
+          </article>
+        ))}
+    </Card>
   );
 }
 

@@ -1,5 +1,7 @@
 import type { Signal } from '@preact/signals';
 import { useState } from 'preact/hooks';
+import { outcomeOf } from '../core/status/outcome.ts';
+import { outcomeText } from '../core/status/words.ts';
 import { gpusText } from '../core/text.ts';
 import type { JobLogPage, JobStatus } from '../live/api/job-types.ts';
 import { ask } from './ask.ts';
@@ -63,8 +65,8 @@ export function commandText({ name, kind, command, leftRunning, parameters }: Jo
   ].join('');
 }
 
-export function jobStateText({ state, exitCode }: JobStatus): string {
-  return `${state}${exitCode ? ` with exit code ${exitCode}` : ''}`;
+export function jobStateText({ state, cause, exitCode, endedAt }: JobStatus): string {
+  return endedAt === null ? state : outcomeText(outcomeOf({ of: 'job', state, cause, exitCode }));
 }
 
 /** One job, with its buttons and its log. */

@@ -7,6 +7,7 @@ import { SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Actions, Outcome } from './actions.tsx';
 import { ask } from './ask.ts';
 import { Cell } from './cell.tsx';
+import { status } from './follow.ts';
 import { chosenCell, view } from './model/model.ts';
 import type { CellView } from './model/view.ts';
 import { Panel } from './panel.tsx';
@@ -22,23 +23,23 @@ const records = signal<{ id: string; cells: readonly CellRecord[] }>({ id: '', c
 /** Details of the selected notebook: its state, actions and cells. */
 export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly CellView[] }) {
   const { id, name, held, kernel } = row;
-  const isLive = kernel !== undefined;
+  const isLive = kernel !== undefined && row.state.is !== 'saving';
+  // The gateway may still have the code of the cells that a past moment shows.
+  const isKnownNow = status.value?.kernels.some((each) => each.id === id) === true;
   const newest = cells[0];
   const [isWhole, setWhole] = useState(false);
   const chosenAt = cells.findIndex(({ cell }) => cell === chosenCell.value);
   const shown = isWhole ? cells : cells.slice(0, Math.max(MANY_CELLS, chosenAt + 1));
-  // The page already shows the cause of a wait as the notebook's state.
-  const outlook = kernel?.queue[0]?.more;
   // Refetch the cells' source code and state whenever a cell is added or the newest changes status.
   useEffect(() => {
-    if (!isLive) return;
+    if (!isKnownNow) return;
     void ask<CellRecord[]>(`nbos/kernels/${id}/cells`).then(
       (now) => {
         records.value = { id, cells: now };
       },
       () => undefined,
     );
-  }, [id, isLive, newest?.cell, newest?.status]);
+  }, [id, isKnownNow, newest?.cell, newest?.status]);
   const told = records.value.id === id ? records.value.cells : [];
   const known = new Map(told.map((record) => [record.cell, record]));
   return (
@@ -46,7 +47,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
       <p>
         <State state={row.state} /> {doingText(row, newest)}
       </p>
-      {outlook && <p>{outlook}</p>}
+      {row.why !== '' && <p>{row.why[0]!.toUpperCase() + row.why.slice(1)}</p>}
       {isLive && <Actions row={row} />}
       <Outcome id={id} />
       <Facts row={row} />
@@ -63,15 +64,14 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
         </details>
       )}
       <h3>{jobIdOf(name) ? 'Command' : 'Cells'}</h3>
-      {cells.length === 0 && (
-        <p class="empty">{jobIdOf(name) ? 'The job has not started.' : 'No cell has run yet.'}</p>
-      )}
+      {cells.length === 0 && <p class="empty">{noCellsText(row)}</p>}
       {shown.map((cell, at) => {
         const record = known.get(cell.cell);
         // A restarted gateway may use a number again. Its record is then that of the newest cell.
         known.delete(cell.cell);
         const path =
-          record === undefined
+          // The output of a cell that was under way at a past moment would come from its future.
+          record === undefined || (kernel === undefined && cell.outcome === undefined)
             ? ''
             : `nbos/kernels/${id}/cells/${encodeURIComponent(record.msgId)}`;
         const isChosen = at === chosenAt;
@@ -97,28 +97,23 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
   );
 }
 
-function doingText(
-  { state, why, host, idleMs, kernel }: NotebookRow,
-  cell: CellView | undefined,
-): string {
-  switch (state) {
-    case 'running':
-      return `${host === '' ? '' : `on ${host}`}${cell === undefined || cell.gpus === 0 ? '' : ` with ${gpusText(cell.gpus)}`}`;
-    case 'suspended':
-    case 'waiting':
-      return why;
-    case 'asleep':
-      return 'until its next cell, which restores its variables';
-    case 'lost':
-      if (kernel?.waitsForHost) return `because ${kernel.waitsForHost}`;
-      return 'because too few replicas are left. An administrator can run nbos recover';
-    default:
-      return idleMs < 60_000 ? '' : `for ${timeText(idleMs - (idleMs % 60_000))}`;
-  }
+function noCellsText({ name, hasEarlierCells }: NotebookRow): string {
+  if (jobIdOf(name)) return 'The job has not started.';
+  return hasEarlierCells
+    ? 'Its cells ran before the time that the chart shows. A longer time range may list them.'
+    : 'No cell has run yet.';
+}
+
+function doingText({ state, host, idleMs }: NotebookRow, cell: CellView | undefined): string {
+  if (state.is === 'running')
+    return `${host === '' ? '' : `on ${host}`}${cell === undefined || cell.gpus === 0 ? '' : ` with ${gpusText(cell.gpus)}`}`;
+  if (state.is === 'hibernated') return 'until its next cell, which restores its variables';
+  const isIdle = state.is === 'idle' || state.is === 'parked';
+  return isIdle && idleMs >= 60_000 ? `for ${timeText(idleMs - (idleMs % 60_000))}` : '';
 }
 
 function Facts({ row }: { row: NotebookRow }) {
-  const { user, hosts, host, gpus, kernel } = row;
+  const { user, hosts, host, gpus, kernel, mark } = row;
   const saving = kernel?.job ? undefined : kernel?.saving;
   const size = savedSizeText(kernel);
   const none = view.value?.note ? 'not recorded' : 'none';
@@ -149,8 +144,7 @@ function Facts({ row }: { row: NotebookRow }) {
         <>
           <dt>Saving</dt>
           <dd>
-            {SAVING_LABELS[saving.state]}
-            {saving.reason !== '' && `: ${saving.reason}`}
+            {mark || `${SAVING_LABELS[saving.state]}${saving.reason && `: ${saving.reason}`}`}
           </dd>
         </>
       )}

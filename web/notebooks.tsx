@@ -1,6 +1,5 @@
 import { signal } from '@preact/signals';
 import { jobIdOf } from '../live/api/job-name.ts';
-import { needsAttention, SAVING_LABELS } from '../live/api/saving-status.ts';
 import { Outcome } from './actions.tsx';
 import { status } from './follow.ts';
 import { sizeText } from './gpu-bars.tsx';
@@ -88,8 +87,7 @@ function Heading({ by, rows }: { by: Column; rows: readonly NotebookRow[] }) {
 }
 
 function Row(row: NotebookRow) {
-  const { id, name, user, state, why, host, gpus, gpuMb, gpuNote, idleMs, kernel } = row;
-  const saving = state === 'asleep' ? undefined : kernel?.saving;
+  const { id, name, user, state, why, host, gpus, gpuMb, gpuNote, idleMs, kernel, mark } = row;
   const isChosen = chosen.value === id;
   return (
     <tr class={isChosen ? 'marked' : ''}>
@@ -97,11 +95,7 @@ function Row(row: NotebookRow) {
         <button type="button" class="plain" aria-pressed={isChosen} onClick={() => choose(id)}>
           {name}
         </button>
-        {saving !== undefined && needsAttention(saving) && (
-          <small>
-            {SAVING_LABELS[saving.state]}: {saving.reason}
-          </small>
-        )}
+        {mark !== '' && <small>{mark}</small>}
         <Outcome id={id} />
       </td>
       <td class="in-user">{user}</td>
@@ -109,7 +103,7 @@ function Row(row: NotebookRow) {
         <State state={state} />
         {why !== '' && <small>{why}</small>}
       </td>
-      <td class="in-host">{host}</td>
+      <td class="in-host">{host || (state.is === 'hibernated' && kernel && 'in the store')}</td>
       <td class="in-gpuMb">
         {gpuMb > 0 && sizeText(gpuMb)}
         {gpuNote !== '' && <small>{gpuNote}</small>}

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
+import { STATE_WORDS, stateText } from '../core/status/words.ts';
 import type { NotebookRow } from './rows.ts';
-import { STATE_WORDS } from './words.ts';
 
 interface Sorting {
   readonly title: string;
@@ -17,7 +17,7 @@ const STATES = Object.keys(STATE_WORDS);
 export const COLUMNS = {
   name: { title: 'Notebook', of: ({ name }) => name, isSteady: true },
   user: { title: 'Owner', of: ({ user }) => user, isSteady: true },
-  state: { title: 'State', of: ({ state }) => STATES.indexOf(state) },
+  state: { title: 'State', of: ({ state }) => STATES.indexOf(state.is) },
   host: { title: 'Host', of: ({ host }) => host },
   gpuMb: { title: 'GPU memory', of: ({ gpuMb }) => gpuMb, isLargeFirst: true },
   gpus: { title: 'GPUs requested', of: ({ gpus }) => gpus, isLargeFirst: true },
@@ -47,7 +47,7 @@ export function sortBy(by: Column, rows: readonly NotebookRow[]): void {
 export function inOrder(rows: readonly NotebookRow[], words: string): NotebookRow[] {
   const wanted = words.toLowerCase().split(/\s+/);
   const text = ({ name, user, state, host }: NotebookRow): string =>
-    `${name} ${user} ${STATE_WORDS[state]} ${host}`.toLowerCase();
+    `${name} ${user} ${stateText(state)} ${host}`.toLowerCase();
   const place = ({ id }: NotebookRow): number => places.get(id) ?? places.size;
   return rows
     .filter((row) => wanted.every((word) => text(row).includes(word)))

@@ -33,10 +33,6 @@ export function Page() {
   const usage = usageOf(now, told);
   const simulated = told?.hosts.filter(({ hasSimulatedGpus }) => hasSimulatedGpus) ?? [];
   const notebooks = notebookRows(now, told);
-  // Count hibernated notebooks from the rows when showing the past. The gateway's own count covers
-  // all users, but only the present.
-  const sleeping = notebooks.filter(({ state }) => state === 'asleep').length;
-  const asleep = isPast || !told?.totals ? sleeping : told.totals.asleep + (told.keptKernels ?? 0);
   const open = notebooks.find(({ id }) => id === chosen.value);
   const hasHome = hasLab && told?.user?.admin === false;
   const isHome = hasHome && page.value !== 'dashboard';
@@ -120,8 +116,8 @@ export function Page() {
             totals={now?.totals}
             fullDisks={status.value?.fullDisks ?? []}
             problems={status.value?.problems ?? []}
-            waitingJobs={told?.waitingJobs ?? 0}
-            asleep={asleep}
+            unlistedJobs={told?.unlistedJobs ?? 0}
+            lacksRows={now?.unrecorded.includes('notebooks') === true}
             isPast={isPast}
             isStale={wrong !== ''}
           />
@@ -140,6 +136,7 @@ export function Page() {
             <Activity
               viewer={told?.user?.id}
               happenings={now?.happenings}
+              until={now?.isPast ? now.at : undefined}
               open={
                 new Set([
                   ...notebooks.map(({ id }) => id),

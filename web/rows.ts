@@ -1,8 +1,9 @@
 import { sumMb } from '../core/gpus/usage.ts';
-import { gpusText } from '../core/text.ts';
+import { isHeldUp, type NotebookState } from '../core/status/notebook-state.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../live/api/admin-types.ts';
 import { type NamedGpu, type NamedUsage, NO_USAGE } from '../live/api/gpu-usage.ts';
-import { knownLosses } from '../live/log/pins.ts';
+import { SAVING_LABELS, savingMark } from '../live/api/saving-status.ts';
+import { caveatsOf, knownLosses } from '../live/log/pins.ts';
 import type { HostView, NotebookView, View } from './model/view.ts';
 import { nameOf } from './words.ts';
 
@@ -37,9 +38,8 @@ export interface NotebookRow {
   readonly id: string;
   readonly name: string;
   readonly user: string;
-  /** `lost`: too few of the kernel's replicas are left to form a majority */
-  readonly state: NotebookView['state'] | 'lost' | 'suspended';
-  /** why the notebook's cell is waiting; '' if no cell waits */
+  readonly state: NotebookState;
+  /** why the notebook is held up, or its state is unknown; otherwise '' */
   readonly why: string;
   /** host of the notebook's running or latest cell */
   readonly host: string;
@@ -52,6 +52,10 @@ export interface NotebookRow {
   readonly idleMs: number;
   /** descriptions of the kernel's values that cannot be saved, and so cannot move or hibernate */
   readonly held: readonly string[];
+  /** what to know about its variables: that they are tied to its process, or saved with caveats */
+  readonly mark: string;
+  /** whether it may have run cells that the loaded part of the journal lacks */
+  readonly hasEarlierCells: boolean;
   /** the gateway's current status of the kernel; undefined for a past moment */
   readonly kernel: KernelStatus | undefined;
 }
@@ -141,37 +145,16 @@ export function notebookRows(
   view: View | undefined,
   status: SystemStatus | undefined,
 ): NotebookRow[] {
-  const kernels = new Map(view?.isPast ? [] : status?.kernels.map((each) => [each.id, each]));
-  const known = view?.notebooks.filter(({ isKnown }) => isKnown) ?? [];
-  const rows = known.map((allocated): BareRow => {
-    const kernel = kernels.get(allocated.id);
-    // Show a cell as waiting while its process still loads the variables, although the scheduler
-    // already counts the cell as running.
-    const isLoading = allocated.state === 'running' && kernel?.queue[0]?.isLoading;
-    const notebook: NotebookView = isLoading ? { ...allocated, state: 'waiting' } : allocated;
-    kernels.delete(notebook.id);
-    const { id, user, host, cell, replicas } = notebook;
-    // Between cells, prefer the gateway's GPU count: the scheduler does not know the `%gpus`
-    // setting.
-    const gpus = cell?.gpus ?? kernel?.gpus ?? notebook.gpus;
-    const state = cell?.isSuspended ? 'suspended' : sleepsOr(notebook, kernel);
-    return {
-      id,
-      user,
-      host,
-      gpus,
-      kernel,
-      name: nameOf(notebook),
-      state: kernel?.state === 'lost-quorum' ? 'lost' : state,
-      why: whyItWaits(notebook, view!, kernel),
-      hosts: inOrder(replicas),
-      ...ofKernel(kernel),
-    };
-  });
-  // The scheduler also has the closed notebooks whose variables are retained.
-  const isNow = status !== undefined && !view?.isPast;
-  const open = rows.filter(({ state, kernel }) => !isNow || state !== 'asleep' || kernel);
-  return withMemory([...open, ...[...kernels.values()].map(liveNotebook)], usageOf(view, status));
+  const known = new Map(
+    view?.notebooks.filter(({ isKnown }) => isKnown).map((each) => [each.id, each]),
+  );
+  const rows =
+    status === undefined || view?.isPast
+      ? [...known.values()].map((notebook) => pastRow(notebook, view!))
+      : [...status.kernels, ...(status.closing ?? [])].map((kernel) =>
+          liveRow(kernel, known.get(kernel.id)),
+        );
+  return withMemory(rows, usageOf(view, status));
 }
 
 type BareRow = Omit<NotebookRow, 'gpuMb' | 'gpuNote'>;
@@ -201,59 +184,73 @@ function inOrder(replicas: readonly { host: string }[]): string[] {
   return hosts.sort(NATURAL.compare);
 }
 
-/**
- * Returns `asleep` if the notebook's kernel is hibernated, else the notebook's state. Without the
- * gateway's status, a kernel counts as hibernated if all its replicas are `recovering`, because
- * that is how the scheduler sees hibernation.
- */
-function sleepsOr(
-  { state, replicas }: NotebookView,
-  kernel: KernelStatus | undefined,
-): NotebookView['state'] {
-  if (state === 'running' || state === 'waiting') return state;
-  const isAtRest = replicas.every((replica) => replica.state === 'recovering');
-  const sleeps = kernel === undefined ? isAtRest && replicas.length > 0 : kernel.state === 'asleep';
-  return sleeps ? 'asleep' : state;
-}
-
-function ofKernel(kernel: KernelStatus | undefined) {
-  const { stateBytes = 0, idleMs = 0 } = kernel ?? {};
+/** The row of a kernel as it is now. The scheduler's view adds only what the gateway does not say. */
+function liveRow(kernel: KernelStatus, scheduled: NotebookView | undefined): BareRow {
+  const { id, user, replicas, executor, stateBytes, idleMs = 0, why = '' } = kernel;
+  const { notebookState: state = { is: 'unknown' } } = kernel;
+  const hosts = inOrder(replicas);
+  // After a move, no replica has run a cell yet.
+  const lastHost = replicas.find((each) => each.id === executor)?.host ?? hosts[0] ?? '';
   // A hibernated kernel has already lost the values that could not be saved.
-  const held = kernel === undefined || kernel.state === 'asleep' ? [] : knownLosses(kernel);
-  return { bytes: stateBytes, idleMs, held };
-}
-
-/** A row for a kernel that the gateway lists but the scheduler's state does not. */
-function liveNotebook(kernel: KernelStatus): BareRow {
-  const { id, user, state, replicas, executor, gpus = 0 } = kernel;
-  const [first] = kernel.queue;
-  const busy = first?.state === 'waiting' || first?.isLoading ? 'waiting' : 'running';
-  const now = { 'lost-quorum': 'lost', asleep: 'asleep', idle: 'idle', busy } as const;
+  const isAsleep = state.is === 'hibernated';
   return {
     id,
     user,
-    gpus,
     kernel,
-    why: '',
+    state,
+    why,
+    hosts,
+    idleMs,
     name: nameOf(kernel),
-    state: now[state as keyof typeof now] ?? 'starting',
-    host: replicas.find((each) => each.id === executor)?.host ?? '',
-    hosts: inOrder(replicas),
-    ...ofKernel(kernel),
+    host: scheduled?.cell?.host || lastHost || (scheduled?.host ?? ''),
+    // Between cells, the scheduler does not know the `%gpus` setting.
+    gpus: scheduled?.cell?.gpus ?? kernel.gpus ?? 0,
+    bytes: stateBytes,
+    held: isAsleep ? [] : knownLosses(kernel),
+    mark: isAsleep || kernel.job ? '' : markOf(kernel),
+    hasEarlierCells: stateBytes > 0 || (scheduled !== undefined && hasEarlierCells(scheduled)),
   };
 }
 
-function whyItWaits(
-  { id, state, cell }: NotebookView,
-  { waiting }: View,
-  kernel: KernelStatus | undefined,
-): string {
-  if (state !== 'waiting' || cell === undefined) return '';
-  const place = waiting.findIndex(({ notebook }) => notebook === id);
-  if (cell.isSuspended) return 'until its next turn';
-  if (place !== -1 && cell.gpus > 0)
-    return `for ${cell.gpus > 1 ? gpusText(cell.gpus) : 'room on a GPU'}, position ${place + 1} in the queue`;
-  return kernel?.queue[0]?.why ?? '';
+function markOf(kernel: KernelStatus): string {
+  const { saving } = kernel;
+  if (saving?.state === 'unsupported') return `Tied to its process: ${saving.reason}`;
+  const mark = saving && savingMark(saving, caveatsOf(kernel));
+  if (mark === undefined) return '';
+  const tie = mark.state === 'pinned' ? ' to its process' : '';
+  return `${SAVING_LABELS[mark.state]}${tie}: ${mark.reason}`;
+}
+
+function hasEarlierCells({ isAdopted = false, executed }: NotebookView): boolean {
+  return isAdopted || executed > 0;
+}
+
+/** The row of a notebook at a past moment, or in a finished run. */
+function pastRow(notebook: NotebookView, view: View): BareRow {
+  const { id, user, state, gpus, replicas } = notebook;
+  const hosts = inOrder(replicas);
+  return {
+    id,
+    user,
+    state,
+    gpus,
+    hosts,
+    kernel: undefined,
+    name: nameOf(notebook),
+    host: notebook.host || (hosts[0] ?? ''),
+    why: whyInRecord(notebook, view),
+    bytes: 0,
+    idleMs: 0,
+    held: [],
+    mark: '',
+    hasEarlierCells: hasEarlierCells(notebook),
+  };
+}
+
+function whyInRecord({ id, state }: NotebookView, { waiting }: View): string {
+  if (state.is === 'unknown') return 'the record does not say if it was hibernated or shut down';
+  const place = isHeldUp(state) ? waiting.findIndex(({ notebook }) => notebook === id) : -1;
+  return place === -1 ? '' : `number ${place + 1} in line`;
 }
 
 /** A problem to show in the dashboard's health summary, with advice on how to fix it. */
@@ -303,7 +300,7 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
     if (kernel?.waitsForHost)
       faults.push({ what: `${name} waits for its host.`, advice: kernel.waitsForHost });
   const broken = notebooks
-    .filter(({ state, kernel }) => state === 'lost' && !kernel?.waitsForHost)
+    .filter(({ kernel }) => kernel?.state === 'lost-quorum' && !kernel.waitsForHost)
     .map(({ name }) => name);
   if (broken.length > 0)
     faults.push({
@@ -313,7 +310,7 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
     });
   const unsaved = notebooks.filter(({ state, kernel }) => {
     const saving = kernel?.saving?.state;
-    return state !== 'asleep' && (saving === 'not-saved' || saving === 'failed');
+    return state.is !== 'hibernated' && (saving === 'not-saved' || saving === 'failed');
   });
   if (unsaved.length > 0)
     faults.push({

@@ -5,12 +5,10 @@ import type { Wait } from './model/chart.ts';
 import { chart, chosen, chosenCell, span } from './model/model.ts';
 import type { CellView } from './model/view.ts';
 import { momentText } from './moments.ts';
-import { nameOf, STEP_WORDS, timeText } from './words.ts';
+import { delayOf, delayReason, hasEndedEarly, nameOf, STEP_WORDS, timeText } from './words.ts';
 
 /** Rows shown at first. More would push the notebooks down. */
 const FEW = 5;
-/** Reasons which say that GPUs were there, and so explain no wait. */
-const AT_ONCE: readonly string[] = ['immediate', 'executor-reused', 'prewarmed', 'needed-gpus'];
 
 /** The longest waits in the chart's time range. Each leads to its moment, notebook and cell. */
 export function Waits({ seesAll }: { seesAll: boolean }) {
@@ -67,10 +65,9 @@ function Row(wait: Wait) {
   );
 }
 
-function whyText({ status, reason, steps }: CellView): string {
-  // The reason of a cell without a result says why it ended, not why it waited.
-  const hasEndedEarly = status === 'aborted' || status === 'rejected';
-  if (!hasEndedEarly && !AT_ONCE.includes(reason)) return reasonText(reason);
-  const waits = steps.filter(({ step }) => ['wait', 'prepare'].includes(STEP_WORDS[step][0]));
-  return STEP_WORDS[waits.toSorted((a, b) => b.ms - a.ms)[0]!.step][1];
+/** The reason of the longer part of a cell's wait: its late start, or its suspensions. */
+function whyText(cell: CellView): string {
+  const pausedMs = cell.steps.find(({ step }) => step === 'suspended')?.ms ?? 0;
+  if (pausedMs <= delayOf(cell)) return delayReason(cell);
+  return hasEndedEarly(cell) ? STEP_WORDS.suspended[1] : reasonText(cell.reason);
 }

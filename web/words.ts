@@ -1,20 +1,11 @@
-import type { DelayStep, RunStep } from '../core/cell-steps.ts';
+import { DELAY_STEPS, type DelayStep, type RunStep } from '../core/cell-steps.ts';
 import { formatDuration } from '../core/config/duration.ts';
 import { reasonText } from '../core/reasons.ts';
+import { isHeldUp } from '../core/status/notebook-state.ts';
+import { AWAITED_WORDS, outcomePredicate, STATE_WORDS, stateText } from '../core/status/words.ts';
 import type { KernelStatus } from '../live/api/admin-types.ts';
 import { plainPath } from '../live/api/session-path.ts';
-import type { CellView } from './model/view.ts';
-
-/** Labels of notebook states, in sort order: the most active first. */
-export const STATE_WORDS = {
-  running: 'Running',
-  suspended: 'Suspended',
-  waiting: 'Waiting',
-  starting: 'Starting',
-  lost: 'No quorum',
-  idle: 'Idle',
-  asleep: 'Hibernated',
-} as const;
+import type { CellView, StepView } from './model/view.ts';
 
 /** A notebook's display name: its path, else the start of its kernel id. */
 export function nameOf({ path, id }: { path: string; id: string }): string {
@@ -56,26 +47,71 @@ export const STEP_WORDS: Readonly<Record<DelayStep | RunStep, readonly [Part, st
   reply: ['finish', 'sending the reply'],
 };
 
-/** Total ms that the cell has spent waiting or preparing. */
+/** Total ms before the cell's code began, as `delay_ms` of cells.csv. */
 export function delayOf({ steps }: CellView): number {
-  const before = steps.filter(({ step }) => !['run', 'finish'].includes(STEP_WORDS[step][0]));
-  return before.reduce((sum, { ms }) => sum + ms, 0);
+  return steps.filter(isDelay).reduce((sum, { ms }) => sum + ms, 0);
+}
+
+function isDelay({ step }: StepView): boolean {
+  return (DELAY_STEPS as readonly string[]).includes(step);
 }
 
 /** Shorter delays are imperceptible, and are reported as "at once". */
 const AT_ONCE_MS = 100;
 
-/** One sentence on how long the cell waited and why, or on why the cell has no result. */
+/** The reasons that are about a cell's run or its luck, and so explain no late start. */
+const NO_CAUSE_OF_DELAY = [
+  'immediate',
+  'executor-reused',
+  'prewarmed',
+  'suspended',
+  'waited-for-memory',
+  'needed-gpus',
+];
+
+/** The reason of such a cell says why it has ended, not why it has waited. */
+export function hasEndedEarly({ status }: CellView): boolean {
+  return status === 'aborted' || status === 'rejected';
+}
+
+/** Why a cell was late to start: the scheduler's reason, or else the step that took longest. */
+export function delayReason(cell: CellView): string {
+  const { reason, steps } = cell;
+  const explains = !hasEndedEarly(cell) && !NO_CAUSE_OF_DELAY.includes(reason);
+  const [longest] = steps.filter(isDelay).sort((a, b) => b.ms - a.ms);
+  if (longest === undefined || explains) return reasonText(reason);
+  return `most of that time went to ${STEP_WORDS[longest.step][1]}`;
+}
+
+/** How long the cell waited and why, and how it has ended, in sentences. */
 export function wayText(cell: CellView): string {
-  const { status, reason, host } = cell;
+  const { status, reason, host, state, outcome, steps } = cell;
   const delayMs = delayOf(cell);
   const delay = timeText(delayMs);
-  if (cell.isSuspended)
-    return 'It was suspended for another cell, and will resume where it stopped.';
-  if (status === 'waiting') return `It has waited for ${delay}: ${reasonText(reason)}.`;
+  const pausedMs = steps.find(({ step }) => step === 'suspended')?.ms ?? 0;
+  const hasBegun = pausedMs > 0 || steps.some(({ step }) => step === 'run');
+  const ending = outcome && outcome.is !== 'succeeded' ? `It ${outcomePredicate(outcome)}` : '';
   if (status === 'rejected') return `It did not run: ${reasonText(reason)}.`;
-  if (status === 'aborted') return `It was aborted: ${reasonText(reason)}.`;
+  if (status === 'aborted')
+    return outcome?.is === 'lost' || (outcome?.is === 'stopped' && !outcome.by)
+      ? `${ending}: ${reasonText(reason)}.`
+      : `${ending}.`;
+  if (status === 'waiting' && !hasBegun) return `It has waited for ${delay}: ${delayReason(cell)}.`;
   const started = host === '' ? 'It started' : `It started on ${host}`;
-  if (delayMs < AT_ONCE_MS) return `${started} at once.`;
-  return `${started} after ${delay}: ${reasonText(reason)}.`;
+  return [
+    delayMs < AT_ONCE_MS ? `${started} at once` : `${started} after ${delay}: ${delayReason(cell)}`,
+    pausedMs > 0 && pauseText(reason, timeText(pausedMs)),
+    state && isHeldUp(state) && `It is ${stateText(state)}, and will continue where it stopped`,
+    ending,
+  ]
+    .filter(Boolean)
+    .map((sentence) => `${sentence}.`)
+    .join(' ');
+}
+
+function pauseText(reason: string, time: string): string {
+  if (reason === 'waited-for-memory') return `Later it waited ${time} for ${AWAITED_WORDS.memory}`;
+  if (reason === 'needed-gpus')
+    return `Later it called CUDA, and waited ${time} for ${AWAITED_WORDS.gpus}`;
+  return `Later it was ${STATE_WORDS.suspended} for ${time} in favour of other work`;
 }

@@ -1,7 +1,9 @@
 import type { Config } from '../config/options.ts';
 import { STEP, STEPS } from '../state/execution.ts';
 import type { ResourceVector } from '../state/resources.ts';
+import type { Outcome } from '../status/outcome.ts';
 import type { FinishedExecution } from './cell-row.ts';
+import type { JournalKernel } from './journal.ts';
 
 /**
  * The history of a run, as recorded in a run folder or a journal part. Reading it needs no
@@ -34,6 +36,8 @@ export interface History {
   readonly levels: readonly Level[];
   /** a sentence that tells the user which information about the run was not recorded */
   readonly missing: string;
+  /** set for a simulation, in which a completed cell has succeeded */
+  readonly isSimulated?: boolean | undefined;
 }
 
 /**
@@ -75,6 +79,10 @@ export interface PastSession {
   closedAt: number;
   readonly need: Readonly<ResourceVector>;
   readonly gpuType: string;
+  /** see `JournalSession` */
+  readonly isAdopted?: boolean | undefined;
+  /** what the gateway knew of the kernel, oldest first; only journals since version 3 have that */
+  readonly kernelLines?: readonly JournalKernel[] | undefined;
 }
 
 /**
@@ -90,6 +98,8 @@ export interface PastCell extends FinishedExecution {
   status: 'completed' | 'aborted' | 'rejected' | 'unfinished' | 'unknown';
   /** when the cell was answered, in ms on the run's clock; -1 if no answer was recorded */
   endedAt: number;
+  /** how the cell's code or job has ended; only journals since version 3 have that */
+  outcome?: Outcome;
   /** the run time without slowdown by neighbours or hosts, which only a run's reports have */
   readonly durationMs?: number;
 }

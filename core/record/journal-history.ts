@@ -4,6 +4,7 @@ import type { Event } from '../events.ts';
 import { STEP, STEPS } from '../state/execution.ts';
 import { countBits } from '../state/host.ts';
 import { copyVector, type ResourceVector } from '../state/resources.ts';
+import type { Outcome } from '../status/outcome.ts';
 import {
   type History,
   hasSuspended,
@@ -13,7 +14,14 @@ import {
   type PastSession,
   submittedCell,
 } from './history.ts';
-import type { Decision, JournalLine, JournalSession, JournalStart } from './journal.ts';
+import {
+  type Decision,
+  type JournalKernel,
+  type JournalLine,
+  type JournalSession,
+  type JournalStart,
+  WHOLE_JOB,
+} from './journal.ts';
 import { RunMatcher } from './run-matcher.ts';
 
 /**
@@ -98,6 +106,9 @@ class PartReader {
   readonly #types: readonly HostType[];
   readonly #names = new Map<number, JournalSession>();
   readonly #hostNames = new Map<number, string>();
+  readonly #kernelLines = new Map<number, JournalKernel[]>();
+  /** keyed by session and cell number */
+  readonly #outcomes = new Map<string, Outcome>();
   readonly #hosts = new Map<number, PastHost>();
   readonly #sessions = new Map<number, PastSession>();
   readonly #cells: PastCell[] = [];
@@ -117,6 +128,10 @@ class PartReader {
     for (const line of lines)
       if (line.t === 'session') this.#names.set(line.session, line);
       else if (line.t === 'host') this.#hostNames.set(line.host, line.id);
+      else if (line.t === 'outcome')
+        this.#outcomes.set(`${line.session} ${line.cell}`, line.outcome);
+      else if (line.t === 'kernel' && this.#kernelLines.get(line.session)?.push(line) === undefined)
+        this.#kernelLines.set(line.session, [line]);
     const state: StoredState | undefined = start.snapshot;
     const { slots = [], free = [] } = state?.executions ?? {};
     this.#matcher = start.hasDecisions ? undefined : new RunMatcher(slots.length, free);
@@ -230,6 +245,8 @@ class PartReader {
     this.#open.delete(key);
     cell.endedAt = at;
     cell.status = decision.status;
+    const outcome = this.#outcomes.get(key) ?? this.#outcomes.get(`${cell.session} ${WHOLE_JOB}`);
+    if (outcome !== undefined) cell.outcome = outcome;
     cell.reason = decision.reason;
     cell.replica = decision.replica;
     cell.attempt = decision.attempts;
@@ -268,6 +285,8 @@ class PartReader {
       closedAt: -1,
       need: copyVector(asked.need),
       gpuType: asked.gpuType,
+      isAdopted: named?.isAdopted,
+      kernelLines: this.#kernelLines.get(session),
     });
   }
 

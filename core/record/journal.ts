@@ -3,11 +3,16 @@ import type { Effect, Reply } from '../effects.ts';
 import type { Event } from '../events.ts';
 import { STEPS } from '../state/execution.ts';
 import type { Snapshot } from '../state/snapshot.ts';
+import type { KernelFacts } from '../status/notebook-state.ts';
+import type { Outcome } from '../status/outcome.ts';
 
 /** Name of an exported journal in a run folder. */
 export const JOURNAL_FILE = 'journal.ndjson';
-/** Version of the journal format. Version 2 added the names of hosts. */
-export const JOURNAL_VERSION = 2;
+/**
+ * Version of the journal format. Version 2 added the names of hosts, and version 3
+ * the states of kernels and the outcomes of cells.
+ */
+export const JOURNAL_VERSION = 3;
 
 /**
  * One line of an exported journal: what a live scheduler was given and what it decided, so that a
@@ -20,6 +25,8 @@ export type JournalLine =
   | JournalEvent
   | JournalSession
   | JournalHost
+  | JournalKernel
+  | JournalOutcome
   | JournalEffects;
 
 /**
@@ -110,7 +117,34 @@ export interface JournalSession {
   /** path of the session's notebook; '' if the session has no notebook */
   path: string;
   name: string;
+  /** set if the notebook was opened under an earlier gateway */
+  isAdopted?: true;
 }
+
+/** What the gateway knows of a kernel from the time `at` on. */
+export interface JournalKernel {
+  t: 'kernel';
+  /** the kernel's owner, who alone gets this line beside administrators */
+  user: string;
+  session: number;
+  at: number;
+  facts: KernelFacts;
+  /** ids of the hosts of its replicas; empty if it has a process only while a cell runs */
+  hosts: readonly string[];
+}
+
+/** How a cell or job has ended. The scheduler's reply says only that it has given its GPUs back. */
+export interface JournalOutcome {
+  t: 'outcome';
+  user: string;
+  session: number;
+  /** `WHOLE_JOB` for a job, whose session has one cell at most */
+  cell: number;
+  at: number;
+  outcome: Outcome;
+}
+
+export const WHOLE_JOB = -1;
 
 /**
  * Hash of all effects of this part so far: hex SHA-256 over the texts `JSON.stringify(effects)` +

@@ -83,7 +83,7 @@ export async function parseJournal(text: string, where: string): Promise<Journal
     if (line.t === 'event') part.events.push(line.event);
     else if (line.t === 'session') part.sessions.set(line.session, line);
     else if (line.t === 'host') part.hosts.set(line.host, line.id);
-    else part.hashes.push(line);
+    else if (line.t === 'effects') part.hashes.push(line);
   }
   if (parts.length === 0) throw invalid(where, 'it holds no journal');
   return parts;
@@ -100,7 +100,9 @@ interface Mutable extends JournalPart {
 function lineOf(row: string): JournalLine | undefined {
   try {
     const line = JSON.parse(row) as JournalLine;
-    return ['start', 'event', 'session', 'host', 'effects'].includes(line?.t) ? line : undefined;
+    return ['start', 'event', 'session', 'host', 'kernel', 'outcome', 'effects'].includes(line?.t)
+      ? line
+      : undefined;
   } catch {
     return undefined;
   }

@@ -63,6 +63,7 @@ export async function readHistory(folder: string): Promise<RunHistory> {
     cells,
     levels,
     missing: isWhole && hasSuspended(cells) ? ORDER_UNKNOWN : missingText(hasCells, isWhole),
+    isSimulated: run['live'] !== true,
     hasCells,
     summary,
   };

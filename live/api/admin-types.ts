@@ -1,4 +1,6 @@
 import type { KeptGpus } from '../../core/state/kept.ts';
+import type { NotebookState, StateCounts } from '../../core/status/notebook-state.ts';
+import type { Outcome } from '../../core/status/outcome.ts';
 import type { PinKind } from '../log/pins.ts';
 import type { GpuMemoryUse, ParkingStatus } from '../wire/gpu-memory.ts';
 import type { ProcessState } from '../wire/messages.ts';
@@ -18,7 +20,9 @@ export interface SystemStatus {
   user?: { id: string; admin: boolean };
   /** the caller logged in through OpenID, and can create tokens at /nbos/account */
   hasAccount?: boolean;
-  /** kernel counts by state, including kernels that the caller may not see */
+  /** the rows of `kernels` and `closing`, counted by `notebookState.is`; absent before 0.9.0 */
+  states?: StateCounts;
+  /** Counts of all users' kernels. `waiting` includes suspended ones, and `idle` parked ones. */
   totals?: Record<'running' | 'waiting' | 'idle' | 'asleep', number>;
   /** kernels that were shut down, and whose variables are kept for reopening; not in `totals` */
   keptKernels?: number;
@@ -27,10 +31,16 @@ export interface SystemStatus {
   gpuUsage?: NamedUsage;
   /** the waiting jobs that the caller may see; most have no kernel yet */
   waitingJobs?: number;
+  /** those of `waitingJobs` that have no row in `kernels` */
+  unlistedJobs?: number;
+  /** changes when GET /nbos/interventions has news */
+  intervenedAt?: number;
   fullDisks?: FullDisk[];
   /** for administrators of a server of `nbos install`: what the doctor's last quick run has found */
   problems?: readonly { what: string; advice: string }[];
   kernels: KernelStatus[];
+  /** kernels that were shut down, and hold memory until their variables are saved */
+  closing?: KernelStatus[];
 }
 
 /**
@@ -113,7 +123,12 @@ export interface KernelStatus {
   user: string;
   spec: string;
   path: string;
+  /** Jupyter's execution state, `asleep` or `lost-quorum` */
   state: string;
+  /** what the pages and the terminal show; absent before 0.9.0 */
+  notebookState?: NotebookState;
+  /** why the kernel waits or is suspended, in sentences; otherwise absent */
+  why?: string;
   /** id of the replica that runs the current cell or ran the latest; '' before the first cell */
   executor: string;
   replicas: ReplicaStatus[];
@@ -277,6 +292,8 @@ export interface CellRecord {
   /** the cell's Jupyter execution count; 0 until a count is assigned */
   count: number;
   state: 'waiting' | 'running' | 'ok' | 'error' | 'aborted';
+  /** present once the cell has ended */
+  outcome?: Outcome;
   /** the cell's source code, which `nbos output` uses to find the cell in a notebook file */
   code?: string;
   /** the cell's id in the notebook file, if the client sent it as `cellId` in the metadata */

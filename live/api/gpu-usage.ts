@@ -1,5 +1,7 @@
 import { formatDuration } from '../../core/config/duration.ts';
 import type { ClusterUsage, GpuUsage, Holder, Holding } from '../../core/gpus/usage.ts';
+import { isHeldUp, type NotebookState } from '../../core/status/notebook-state.ts';
+import { STATE_WORDS, stateText } from '../../core/status/words.ts';
 import { plainPath } from './session-path.ts';
 
 /** The usage of the GPUs with names, and its wording, which the pages and the terminal share. */
@@ -13,10 +15,15 @@ export interface NamedHolder extends Holding {
   readonly name?: string;
   /** set for a program outside NotebookOS */
   readonly pid?: number;
+  /** the state of its notebook, where that explains more than `state`, which is the scheduler's */
+  readonly notebookState?: NotebookState;
 }
 
 export type NamedGpu = GpuUsage<NamedHolder, string>;
-export type NamedUsage = ClusterUsage<NamedHolder, string>;
+export interface NamedUsage extends ClusterUsage<NamedHolder, string> {
+  /** notebooks that wait outside the queue for GPUs, as for a quota or during a handover */
+  readonly heldUp?: readonly NamedHolder[];
+}
 
 export const NO_USAGE: NamedUsage = { gpus: [], parked: [], waiting: [] };
 
@@ -26,19 +33,39 @@ export interface Names {
   session(session: number): Pick<NamedHolder, 'kernel' | 'user' | 'name'> | undefined;
 }
 
-export function namedUsage({ gpus, parked, waiting }: ClusterUsage, names: Names): NamedUsage {
-  const named = ({ session, ...holding }: Holder): NamedHolder => ({
-    ...(session !== -1 && names.session(session)),
-    ...holding,
-  });
+/** `states` has the state of each session. */
+export function namedUsage(
+  { gpus, parked, waiting }: ClusterUsage,
+  names: Names,
+  states: ReadonlyMap<number, NotebookState>,
+): NamedUsage {
+  const named = ({ session, ...holding }: Holder): NamedHolder => {
+    const notebookState = states.get(session);
+    const saysMore = notebookState && (isHeldUp(notebookState) || notebookState.is === 'saving');
+    return {
+      ...(session !== -1 && names.session(session)),
+      ...holding,
+      ...(saysMore && { notebookState }),
+    };
+  };
+  const queued = new Set(waiting.map(({ session }) => session));
+  const heldUp = [...states]
+    .filter(([session, state]) => isHeldUp(state) && !queued.has(session))
+    .map(([session]) => named({ session, state: 'waiting', memoryMb: 0 }));
   return {
     gpus: gpus.map((gpu) => ({
       ...gpu,
       host: names.host(gpu.host),
       holders: gpu.holders.map(named),
     })),
-    parked: parked.map((each) => ({ ...named(each), host: names.host(each.host), gpu: each.gpu })),
+    parked: parked.map((each) => {
+      // The scheduler counts a process as parked from the moment that it asks for that.
+      const notebookState = states.get(each.session);
+      const isUnderWay = notebookState?.is === 'idle' && { notebookState };
+      return { ...named(each), ...isUnderWay, host: names.host(each.host), gpu: each.gpu };
+    }),
     waiting: waiting.map(named),
+    ...(heldUp.length > 0 && { heldUp }),
   };
 }
 
@@ -51,10 +78,18 @@ export function whatText({ state, kernel, name, pid }: NamedHolder): string {
 }
 
 /** What the holder does, as in "idle for 6 min". */
-export function stateText({ state, forMs, leasedShare, isStuck }: NamedHolder): string {
+export function holderText({
+  state,
+  notebookState,
+  forMs,
+  leasedShare,
+  isStuck,
+}: NamedHolder): string {
   if (state === 'outside') return 'outside NotebookOS';
+  const word = STATE_WORDS[state];
+  const own = forMs === undefined ? `${word} between cells` : `${word} for ${roughTime(forMs)}`;
   return [
-    forMs === undefined ? `${state} between cells` : `${state} for ${roughTime(forMs)}`,
+    notebookState === undefined ? own : stateText(notebookState),
     leasedShare && `has ${leasedShare === 1 ? 'the whole' : `${leasedShare} of the`} GPU`,
     isStuck && 'stuck: cannot give way',
   ]
@@ -64,7 +99,8 @@ export function stateText({ state, forMs, leasedShare, isStuck }: NamedHolder): 
 
 /** What a parked holder does. Its cell counts as running from the moment that it gets its GPU. */
 export function parkedText(holder: NamedHolder): string {
-  return holder.state === 'running' ? 'returning to its GPU' : stateText(holder);
+  if (holder.notebookState?.is === 'idle') return 'still leaving its GPU';
+  return holder.state === 'running' ? 'returning to its GPU' : holderText(holder);
 }
 
 /** The place of a waiting cell in the queue, which counts from 0. */

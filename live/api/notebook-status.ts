@@ -1,6 +1,8 @@
+import type { NotebookState } from '../../core/status/notebook-state.ts';
 import type { NoteKind } from '../jupyter/notes.ts';
 import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import type { SleepReason } from './admin-types.ts';
+import type { Intervention } from './interventions.ts';
 import type { SavingStatus } from './saving-status.ts';
 
 /** What the gateway tells a notebook about its own kernel; see docs/reference/clients.md. */
@@ -84,6 +86,9 @@ export type NotebookReply =
 
 /** A kernel's state, GPUs and variables, as reported to the kernel's own notebook. */
 export interface NotebookStatus {
+  /** what the toolbar shows; absent before 0.9.0 */
+  notebookState?: NotebookState;
+  /** `notebookState` in fewer kinds */
   state: 'starting' | 'idle' | 'waiting' | 'running' | 'suspended' | 'hibernated';
   /** why the first cell in the kernel's queue is waiting or suspended; '' if it is neither */
   reason: string;
@@ -162,6 +167,8 @@ export interface NotebookStatus {
    * message for the user on which cells the last shutdown ended; cleared when the next cell is sent
    */
   loss?: string;
+  /** what an administrator has done to the kernel since its owner's last cell */
+  intervention?: { action: Intervention['action']; by: string; text: string };
   /** the name with which `%undo` restores the variables from before the last shutdown */
   shutdownState?: string;
   /** the Jupyter input_request (a prompt) for which the cell `msgId` awaits the user's answer */

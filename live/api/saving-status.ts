@@ -59,3 +59,15 @@ export function savingStatus(language: string, report: StateReport): SavingStatu
 export function needsAttention({ state }: SavingStatus): boolean {
   return !['saved', 'caveats', 'verifying', 'unverified', 'unsupported'].includes(state);
 }
+
+/**
+ * What the toolbar and the dashboard say beside a notebook about its variables; undefined if there
+ * is nothing to say. A pending verification does not hide the kernel's `caveats`.
+ */
+export function savingMark(
+  saving: SavingStatus,
+  caveats: readonly string[],
+): SavingStatus | undefined {
+  if (needsAttention(saving)) return saving;
+  return caveats.length > 0 ? { state: 'caveats', reason: caveats[0]! } : undefined;
+}

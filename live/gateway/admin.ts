@@ -1,6 +1,8 @@
 import { NbosError } from '../../core/errors.ts';
 import { whyNotMoved } from '../../core/kernels/moves.ts';
 import type { JournalLine } from '../../core/record/journal.ts';
+import { countStates, type NotebookState } from '../../core/status/notebook-state.ts';
+import type { Reader } from '../../core/wait-text.ts';
 import type {
   CellRecord,
   ClosedNotebook,
@@ -20,6 +22,7 @@ import type {
   UserUsage,
 } from '../api/admin-types.ts';
 import { HOST_SHORTAGE_HINT } from '../api/host-shortage.ts';
+import type { Intervention } from '../api/interventions.ts';
 import { JOB_SESSION } from '../api/job-types.ts';
 import { isOverWithin } from '../async/within.ts';
 import { SHARED_KEYS } from '../keys/host-keys.ts';
@@ -30,6 +33,7 @@ import type { ForkAnswer, ForkRequest } from '../wire/fork.ts';
 import { FORWARD_STEP_MS, type PortAnswer, type PortStep } from '../wire/forward.ts';
 import type { AgentFault } from '../wire/messages.ts';
 import { gpuReasonOf } from './cells/on-demand.ts';
+import { cellOutcome } from './cells/states.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
 import { liveUsage } from './hosts/gpu-usage.ts';
@@ -45,7 +49,6 @@ import { targetReplicas } from './kernels/lifecycle/resizing.ts';
 import { isWorthRetaining, whyAwake } from './kernels/lifecycle/status.ts';
 import { sourceOf } from './kernels/request.ts';
 import { storeOf } from './kernels/store-standing.ts';
-import { totalsOf } from './kernels/totals.ts';
 import type { GatewayLimits } from './limits.ts';
 import type { Agents } from './links.ts';
 import type { Disks } from './record/disks.ts';
@@ -67,7 +70,8 @@ export interface AdminOptions {
   startCommandOf?: ((host: string) => string | undefined) | undefined;
   problems?: () => NonNullable<SystemStatus['problems']>;
   jobLogBytes?: (user: string) => number;
-  waitingJobs?: (user: User) => number;
+  /** The kernel ids of the waiting jobs that a user may see. Most of these kernels do not exist yet. */
+  waitingJobs?: (user: User) => string[];
 }
 
 const DAY_MS = 86_400_000;
@@ -114,7 +118,10 @@ export class Admin {
 
   status(user: User): SystemStatus {
     const { controlPlane, policyName, version, url, disks } = this.#options;
-    const waitingJobs = this.#options.waitingJobs?.(user) ?? 0;
+    const waitingJobs = this.#options.waitingJobs?.(user) ?? [];
+    const unlistedJobs = waitingJobs.filter(
+      (id) => controlPlane.table.get(id) === undefined,
+    ).length;
     const hosts = controlPlane.hosts
       .all()
       .filter(({ isRemoved, isRevoked }) => !(isRemoved && isRevoked))
@@ -128,9 +135,15 @@ export class Admin {
         .map(({ what, advice }) => ({ what, advice })),
     ];
     const fullDisks = disks?.nearlyFull() ?? [];
-    const kernels = [...controlPlane.table].filter(
-      ({ meta, isRetained }) => !isRetained && (user.admin || meta.userId === user.id),
+    const states = new Map(
+      Array.from(controlPlane.table, (each) => [each, controlPlane.states.of(each)]),
     );
+    const seen = [...states].filter(([{ meta }]) => user.admin || meta.userId === user.id);
+    const open = seen.filter(([{ isRetained }]) => !isRetained);
+    const closing = seen.filter(([{ isRetained }, { is }]) => isRetained && is === 'saving');
+    const rowsOf = (rows: typeof seen) =>
+      rows.map(([kernel, state]) => this.#kernel(kernel, state, user));
+    const { latestAt } = controlPlane.interventions;
     return {
       gateway: {
         pid: process.pid,
@@ -140,14 +153,18 @@ export class Admin {
         startedAt: this.#startedAt,
       },
       user: { id: user.id, admin: user.admin },
-      totals: totalsOf(controlPlane.table),
+      states: countStates([...open, ...closing].map(([, state]) => state)),
+      totals: totalsOf([...states].flatMap(([{ isRetained }, state]) => (isRetained ? [] : state))),
       keptKernels: [...controlPlane.table].filter(({ isRetained }) => isRetained).length,
       hosts,
-      gpuUsage: liveUsage(controlPlane, user),
+      gpuUsage: liveUsage(controlPlane, user, states),
       ...(fullDisks.length > 0 && { fullDisks }),
       ...(problems.length > 0 && { problems }),
-      ...(waitingJobs > 0 && { waitingJobs }),
-      kernels: kernels.map((kernel) => this.#kernel(kernel)),
+      ...(waitingJobs.length > 0 && { waitingJobs: waitingJobs.length }),
+      ...(unlistedJobs > 0 && { unlistedJobs }),
+      ...(latestAt > 0 && { intervenedAt: latestAt }),
+      kernels: rowsOf(open),
+      ...(closing.length > 0 && { closing: rowsOf(closing) }),
     };
   }
 
@@ -157,8 +174,14 @@ export class Admin {
     return startCommand === undefined ? host : { ...host, startCommand };
   }
 
-  #kernel(kernel: LiveKernel): KernelStatus {
+  interventions(user: User): Intervention[] {
+    return this.#options.controlPlane.interventions.seenBy(user);
+  }
+
+  #kernel(kernel: LiveKernel, notebookState: NotebookState, viewer: User): KernelStatus {
     const { meta, state } = kernel;
+    const reader = viewer.id === meta.userId ? 'owner' : 'other';
+    const why = this.#options.controlPlane.states.why(kernel, notebookState, reader);
     const { savedMs } = kernel.life;
     const { unreplicated, pinned, stateBytes } = kernel.currentReport;
     const executor = kernel.members.get(kernel.executor);
@@ -173,6 +196,8 @@ export class Admin {
       path: meta.path,
       ...(meta.sessionType === JOB_SESSION && { job: meta.name }),
       state: isLost ? 'lost-quorum' : kernel.isAsleep ? 'asleep' : state,
+      notebookState,
+      ...(why !== '' && { why }),
       executor: executor === undefined ? '' : replicaId(kernel, executor),
       replicas: [...kernel.members.values()].map((member) => this.#replica(kernel, member)),
       targetReplicas: targetReplicas(this.#options.controlPlane.loop.core.state, meta),
@@ -194,7 +219,7 @@ export class Admin {
       ...(noSleep === '' ? {} : { noSleep }),
       ...(keepDeletedDays > 0 && isWorthRetaining(kernel) ? { keptDays: keepDeletedDays } : {}),
       devices: [...(kernel.running?.devices ?? [])],
-      queue: [...kernel.cells.values()].map((cell, at) => this.#queued(kernel, cell, at)),
+      queue: [...kernel.cells.values()].map((cell, at) => this.#queued(kernel, cell, at, reader)),
     };
   }
 
@@ -226,15 +251,24 @@ export class Admin {
     };
   }
 
-  #queued(kernel: LiveKernel, cell: Cell, at: number): KernelStatus['queue'][number] {
+  #queued(
+    kernel: LiveKernel,
+    cell: Cell,
+    at: number,
+    reader: Reader,
+  ): KernelStatus['queue'][number] {
     const sinceMs = Math.round(performance.now() - cell.arrivedAt);
     const isLoading = cell === kernel.running && loadingOf(kernel) !== '';
     const running = !isUnstarted(cell) && !isLoading;
     const { suspensionNotices, waiting } = this.#options.controlPlane;
     const isFirst = isLoading || (!running && at === 0 && kernel.running === undefined);
     const told = isFirst
-      ? waiting.textsOf(kernel)
-      : { reason: running ? suspensionNotices.linesOf(cell).join(' ') : 'behind another cell' };
+      ? waiting.textsOf(kernel, reader)
+      : {
+          reason: running
+            ? suspensionNotices.linesOf(cell, reader).join(' ')
+            : 'behind another cell',
+        };
     const state = running ? 'running' : 'waiting';
     const isAccepted = cell.state !== 'received';
     return {
@@ -295,14 +329,8 @@ export class Admin {
     return this.#moved(kernel, from, index);
   }
 
-  /** `asker` is a user's id. A loss that somebody else has forced stops the owner's next cell. */
-  async sleep(id: string, { force = false }: SleepRequest, asker?: string): Promise<void> {
-    const kernel = this.#known(id);
-    await this.#options.controlPlane.lifecycle.hibernate(
-      kernel,
-      force,
-      asker === kernel.meta.userId,
-    );
+  async sleep(id: string, { force = false }: SleepRequest, by?: User): Promise<void> {
+    await this.#options.controlPlane.kernels.hibernate(this.#known(id), force, by);
   }
 
   fork(id: string, user: User, request: ForkRequest): Promise<ForkAnswer> {
@@ -615,6 +643,12 @@ export class Admin {
   }
 }
 
+function totalsOf(states: readonly NotebookState[]): NonNullable<SystemStatus['totals']> {
+  const { running = 0, waiting = 0, suspended = 0, hibernated = 0 } = countStates(states);
+  const idle = states.length - running - waiting - suspended - hibernated;
+  return { running, waiting: waiting + suspended, idle, asleep: hibernated };
+}
+
 const FAULT_MS = 10_000;
 const FROM_STORE = 'store';
 
@@ -640,6 +674,7 @@ function record(cell: Cell, state: CellRecord['state']): CellRecord {
   const gpuReason = gpuReasonOf(cell);
   const about = { ...sourceOf(submit), ...(gpuReason && { gpuReason }) };
   const hasExited = decision?.type === 'end' && hasCalledExit(decision.reply.content);
-  const ending = hasExited && { hasExited };
+  const outcome = cellOutcome(cell);
+  const ending = { ...(hasExited && { hasExited }), ...(outcome && { outcome }) };
   return { cell: cell.cell, msgId: submit.msgId, count, state, ...about, ...ending };
 }

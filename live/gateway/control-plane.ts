@@ -4,6 +4,7 @@ import type { Effect } from '../../core/effects.ts';
 import type { Event } from '../../core/events.ts';
 import type { Policy } from '../../core/policies/policy.ts';
 import { Core } from '../../core/scheduler.ts';
+import type { Outcome } from '../../core/status/outcome.ts';
 import type { AgentHello, AgentNotice, HostOptions } from '../wire/messages.ts';
 import { Allowance } from './cells/allowance.ts';
 import { CellLimits } from './cells/cell-limits.ts';
@@ -16,11 +17,13 @@ import { Proposals } from './cells/proposals.ts';
 import { Reconciler } from './cells/reconcile.ts';
 import { Refusals } from './cells/refusals.ts';
 import { SavedFirst } from './cells/saved-first.ts';
+import { KernelStates } from './cells/states.ts';
 import { SuspensionNotices } from './cells/suspension-notices.ts';
 import { Suspensions } from './cells/suspensions.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
 import { CoreLoop } from './core-loop.ts';
 import { Delivery } from './delivery/delivery.ts';
+import { Interventions, type InterventionsFile } from './delivery/interventions.ts';
 import { Driver } from './driver.ts';
 import { Differences } from './hosts/differences.ts';
 import { Drains, type OnDrained } from './hosts/drains.ts';
@@ -97,6 +100,7 @@ export interface ControlPlaneOptions {
         usage?: QuotasOptions['history'];
         archived?: ArchivedFile;
         homes?: HomesFile;
+        interventions?: InterventionsFile;
       }
     | undefined;
   /**
@@ -114,6 +118,8 @@ export interface Witness {
   readonly observers: readonly ((event: Event, effects: readonly Effect[]) => void)[];
   /** Called when a kernel gets its session number in the scheduler, or is renamed. */
   named(kernel: LiveKernel): void;
+  /** A cell or job has ended. `owner` is given for a job. */
+  ended(session: number, cell: number, outcome: Outcome, owner?: string): void;
   /** A kernel was deleted. */
   removed(kernel: string): void;
   /** The set of drained hosts has changed. */
@@ -139,6 +145,9 @@ export class ControlPlane {
   readonly recover: RecoverKernel;
   readonly delivery: Delivery;
   readonly waiting: WaitNotices;
+  readonly states: KernelStates;
+  readonly interventions: Interventions;
+  readonly recordOutcome: Witness['ended'] = (...ended) => this.#witness.ended?.(...ended);
   readonly limits: GatewayLimits;
   draining = false;
   moveEveryCell = false;
@@ -261,13 +270,16 @@ export class ControlPlane {
       options.secretsNotes,
     );
     this.#refusals = new Refusals(delivery);
+    this.states = new KernelStates({ ...base, notices: this.waiting, suspensionNotices });
+    const interventions = new Interventions(delivery, files?.interventions, log);
+    this.interventions = interventions;
     const notebookRequests: NotebookRequests = new NotebookRequests({
       ...base,
       allowance,
       quotas,
-      notices: this.waiting,
-      suspensionNotices,
-      hibernate: (kernel, force) => this.lifecycle.hibernate(kernel, force),
+      states: this.states,
+      interventions,
+      hibernate: (kernel, force, user) => this.kernels.hibernate(kernel, force, user),
       fork: (...asked) => this.fork(...asked),
     });
     const isLost = (host: string): boolean => hosts.get(host)?.isLost || hosts.isRetired(host);
@@ -285,6 +297,7 @@ export class ControlPlane {
       delivery,
       savedFirst,
       suspensionNotices,
+      interventions,
       prompts: this.prompts,
       archived,
     };
@@ -292,6 +305,7 @@ export class ControlPlane {
       ...low,
       allowance,
       notices: this.waiting,
+      onEnded: this.recordOutcome,
       moveEveryCell: () => this.moveEveryCell,
       lendVariables: (...asked): Promise<void> =>
         lendVariables({ ...parts, kernels: this.kernels }, ...asked),
@@ -305,7 +319,7 @@ export class ControlPlane {
       notebookRequests,
       withoutProcess: new WithoutProcess(delivery),
       onShutdown: async ({ id }, restart, user) => {
-        await (restart ? this.kernels.restart(id) : this.kernels.leave(id, 'shutdown', user));
+        await (restart ? this.kernels.restart(id, user) : this.kernels.leave(id, 'shutdown', user));
       },
     });
     this.#cellLimits = new CellLimits({ ...low, cells });

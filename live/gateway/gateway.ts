@@ -21,6 +21,7 @@ import { Admin, type AdminService } from './admin.ts';
 import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
 import type { TakeGpus } from './cells/on-demand.ts';
 import { ControlPlane, type ControlPlaneOptions, type Witness } from './control-plane.ts';
+import { interventionsFile } from './delivery/interventions.ts';
 import { exposed, exposedByNetwork } from './exposed.ts';
 import { twinOf } from './grants/accounts.ts';
 import { type GrantOptions, openGrants } from './grants/open-grants.ts';
@@ -45,6 +46,7 @@ import { cellLog } from './record/cell-log.ts';
 import { Disks } from './record/disks.ts';
 import { HostLogs, type HostLogsOptions } from './record/host-logs.ts';
 import { Journal } from './record/journal.ts';
+import { FactsRecorder } from './record/kernel-facts.ts';
 import { gatewayMetrics } from './record/metrics.ts';
 import { RunRecord } from './record/run-record.ts';
 import { siteMetrics } from './record/site-metrics.ts';
@@ -326,7 +328,8 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     problems: problemsReader(data),
     jobLogBytes: (id) =>
       jobs!.list({ id, admin: false }).reduce((sum, { output }) => sum + output.bytes, 0),
-    waitingJobs: (user) => jobs!.list(user).filter(({ state }) => state === 'waiting').length,
+    waitingJobs: (user) =>
+      jobs!.list(user).flatMap(({ state, record }) => (state === 'waiting' ? record.kernel : [])),
   });
   const workloads = openWorkloads(options, controlPlane, () => [http?.url ?? '', adminToken]);
   http = await serveHttp({
@@ -497,6 +500,7 @@ function createControlPlane(
       usage: new UsageHistory({ folder: join(folder, 'usage'), log }),
       archived: archivedFile(folder, log),
       homes: homesFile(folder, log),
+      interventions: interventionsFile(folder, log),
     },
     onBroken: (error) => options.onBroken?.(error),
     hostOptions: options.hostOptions,
@@ -592,6 +596,7 @@ function recordingOf(
   const drained = rememberDrains(folder, controlPlane.drains, log);
   const savingQuotas = setInterval(() => controlPlane.quotas.save(), SAVE_QUOTAS_MS).unref();
   const { core, epochMs } = loop;
+  const startedAt = Date.now();
   const { journalDays, journalMb } = limitsOf(options);
   const limits = { keepMs: journalDays * 86_400_000, keepBytes: journalMb * 1e6 };
   const journal = new Journal({
@@ -602,6 +607,7 @@ function recordingOf(
     log,
     limits,
   });
+  const facts = new FactsRecorder({ loop, table, states: controlPlane.states, journal });
   const record = new RunRecord({ folder, policy, version, loop, log });
   const registry = new Registry();
   const metrics = gatewayMetrics({ registry, loop, table, hosts, refused });
@@ -623,10 +629,16 @@ function recordingOf(
       controlPlane.quotas.observe,
       cellLog(table, hosts, log),
     ],
-    named: ({ id, session, meta }) => {
+    ended: (session, cell, outcome, owner) =>
+      journal.outcome({ session, cell, at: loop.now(), outcome }, owner),
+    named: (kernel) => {
+      const { id, session, meta } = kernel;
       const { path, name } = meta;
       const user = scheduledUser(meta);
-      journal.session({ t: 'session', session, kernel: id, user, path, name });
+      const adopted = meta.createdAt < startedAt && { isAdopted: true as const };
+      journal.session({ t: 'session', session, kernel: id, user, path, name, ...adopted });
+      // The facts of an adopted kernel are known only once its hosts' reports are applied.
+      if (!adopted || loop.core.state.sessions[session] !== undefined) facts.record(kernel);
       record.named(session, id, user);
     },
     writeRun: () =>
@@ -635,6 +647,7 @@ function recordingOf(
         .catch((error) => log.warn({ err: error }, 'the run folder was not written')),
     close: async () => {
       metrics.end();
+      facts.close();
       clearInterval(savingQuotas);
       controlPlane.quotas.save();
       await journal.close();

@@ -22,6 +22,7 @@ const GATEWAY_FILES = [
   'accounts.json',
   'secret-names.json',
   'jobs.json',
+  'interventions.json',
 ];
 export const USAGE_FOLDER = 'gateway/usage';
 /** Users' settings in JupyterLab. */

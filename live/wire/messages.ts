@@ -633,6 +633,8 @@ export interface KernelPosition {
    * `resume-cell` ends the wait.
    */
   awaitedMb?: number;
+  /** An allocation of the running cell waits while other processes give way. */
+  awaitsRoom?: boolean;
   wantsGpu?: GpuWish;
   /** A widget's message has arrived since the last cell, so an interrupt may have work to stop. */
   mayRunCallback?: boolean;

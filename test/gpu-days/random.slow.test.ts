@@ -9,6 +9,7 @@ import { excuses } from './excuses.ts';
 import { Machine, TorchProcess } from './machine.ts';
 import { Reasons } from './reasons.ts';
 import { type Kernel, Site } from './site.ts';
+import { States } from './states.ts';
 
 const SEEDS = seedCount(300);
 const REGRESSIONS = Object.values({
@@ -126,6 +127,7 @@ test('a day that fits as plain processes is left alone, and in any other everybo
   }
   console.log('days:', JSON.stringify(Object.fromEntries(reached)));
   console.log('reasons:', [...Reasons.given].join(', '));
+  console.log('states:', [...States.shown].join(', '));
   excuses.check(SEEDS, 'days');
   checkSuspensionExcuses();
   assert.ok(failures.length === 0, failures.join('\n'));
@@ -143,6 +145,9 @@ test('a day that fits as plain processes is left alone, and in any other everybo
       'silent',
     ])
       assert.ok(reached.has(each), `no day reaches: ${each}`);
+  if (SEEDS >= 75)
+    for (const each of ['suspended', 'parked', 'waiting for its GPU', 'waiting for GPU memory'])
+      assert.ok(States.shown.has(each), `no day shows: ${each}`);
 });
 
 test.run();

@@ -11,6 +11,11 @@ import { shared } from '../../core/policies/shared.ts';
 import { Core } from '../../core/scheduler.ts';
 import { devicesIn, type MemoryClaim } from '../../core/state/gpu.ts';
 import { vectorForGpus } from '../../core/state/resources.ts';
+import {
+  firstScheduledCell,
+  type KernelFacts,
+  notebookState,
+} from '../../core/status/notebook-state.ts';
 import { DeviceGuard } from '../../live/agent/gpu/device-guard.ts';
 import type { KernelDevices } from '../../live/agent/gpu/kernel-devices.ts';
 import type { Room } from '../../live/agent/gpu/ledger/make-room.ts';
@@ -25,6 +30,7 @@ import type { Day, MemoryStep, Person } from './day.ts';
 import { excuses } from './excuses.ts';
 import { Machine, OutOfMemory, TorchProcess } from './machine.ts';
 import { Reasons, type Truth } from './reasons.ts';
+import { States, type TrueState } from './states.ts';
 
 const TICK_MS = 250;
 const YIELD_MS = 2_000;
@@ -67,6 +73,7 @@ export class Site {
   readonly counted: string[] = [];
   readonly #serving = new SuspensionsServe();
   readonly #reasons = new Reasons();
+  readonly #states = new States();
   #measured = '';
   #ticked: Promise<void> | undefined;
 
@@ -161,7 +168,20 @@ export class Site {
     for (const kernel of this.kernels) await kernel.tick();
     this.heartbeat();
     this.#checkReasons();
+    this.#checkStates();
     this.#ticked = undefined;
+  }
+
+  #checkStates(): void {
+    for (const kernel of this.kernels) {
+      if (kernel.phase === 'closed') continue;
+      const scheduled = firstScheduledCell(this.core.state, kernel.session);
+      this.#states.check(
+        kernel.session,
+        notebookState(kernel.facts(), scheduled),
+        kernel.trueState(),
+      );
+    }
   }
 
   #checkReasons(): void {
@@ -315,6 +335,25 @@ export class Kernel {
     });
     this.#site.counted.push('silent');
     return (await cuda.measure()).reason === '';
+  }
+
+  /** What the gateway knows from the kernel's messages and its host's heartbeat. */
+  facts(): KernelFacts {
+    const isOrdered = this.#orderedGpu !== -1 || this.orders.some(({ kind }) => kind === 'execute');
+    const started = this.process.isWaiting ? 'making-room' : 'running';
+    const stage = isOrdered ? 'preparing' : this.phase === 'idle' ? 'queued' : started;
+    return {
+      life: 'awake',
+      ...(this.#isInCell && { cell: { number: this.#cell, stage } }),
+      ...(this.devices.kept()?.state === 'parked' && { isParked: true }),
+    };
+  }
+
+  trueState(): TrueState {
+    const { isParked, isWaiting } = this.process;
+    const hasBegun = this.#isInCell && this.#orderedGpu === -1 && this.phase !== 'idle';
+    const computes = hasBegun && !isParked && !isWaiting;
+    return { isInCell: this.#isInCell, computes, isParked, isBlockedInAllocation: isWaiting };
   }
 
   /** Call at every tick. */

@@ -229,6 +229,9 @@ const USERS: Descriptions = {
     status: 204,
     query: ['label', 'keepKernels'],
   },
+  'GET /nbos/interventions': {
+    summary: "What administrators have done to users' notebooks and jobs",
+  },
   'GET /nbos/closed': { summary: 'Closed notebooks whose variables are retained' },
   'DELETE /nbos/closed/{id}': { summary: "Delete a closed notebook's variables", status: 204 },
   'POST /nbos/tokens/{name}/renew': {

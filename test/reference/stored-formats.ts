@@ -31,7 +31,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`compare.json`',
       'index of a comparison up to 0.8.0; only read',
     ],
-    'core/record/journal.ts': ['journal', "the scheduler's events and decisions, as NDJSON"],
+    'core/record/journal.ts': [
+      'journal',
+      "the scheduler's events and decisions, kernels' states and cells' outcomes, as NDJSON",
+    ],
     'core/state/snapshot.ts': ['snapshot', "the scheduler's state at the start of a journal part"],
   },
   Gateway: {
@@ -47,7 +50,7 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/keys/invitation-list.ts': ['`keys/invitations/ID`', 'the times of an invitation'],
     'live/keys/keys.ts': ['key files in `keys/`', 'CURVE keys'],
     'live/keys/host-keys.ts': ['`ID.keys`, `gateway.keys`', 'keys for another machine'],
-    'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next five'],
+    'live/gateway/state-file.ts': ['`gateway/*.json`', 'common version check of the next six'],
     'live/gateway/kernel-control/homes.ts': [
       '`gateway/kernel-hosts.json`',
       'the hosts of each kernel that has variables',
@@ -60,6 +63,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
     'live/gateway/kernel-control/archived.ts': [
       '`gateway/stored-kernels.json`',
       'archived kernels',
+    ],
+    'live/gateway/delivery/interventions.ts': [
+      '`gateway/interventions.json`',
+      "the last 1,000 actions of administrators on other users' work",
     ],
     'live/gateway/users/quotas.ts': ['`gateway/quotas.json`', 'quotas and GPU-hours used'],
     'live/gateway/record/usage.ts': ['`gateway/usage/YEAR.json`', 'GPU-seconds by user and day'],

@@ -11,9 +11,16 @@ test('a cell that was first checked without a GPU is shown to start once', () =>
     ['start', 1],
     ['reply', 1],
   ] as const;
-  const about = { host: 'h1', cell: 0, notebook: 'k', path: 'a.ipynb', detail: 'completed' };
+  const about = { host: 'h1', cell: 0, notebook: 'k', path: 'a.ipynb', detail: '' };
   const happenings = events.map(
-    ([kind, gpus], at): Happening => ({ ...about, number: at, at, kind, gpus }),
+    ([kind, gpus], at): Happening => ({
+      ...about,
+      number: at,
+      at,
+      kind,
+      gpus,
+      outcome: kind === 'reply' ? { is: 'succeeded' } : undefined,
+    }),
   );
   assert.equal(
     linesOf(happenings.reverse())

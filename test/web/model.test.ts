@@ -64,7 +64,7 @@ test('the state of a journal says who holds which GPU at any moment', async () =
       holders.filter(({ state }) => state === 'running'),
     );
     assert.is(held.length, totals.boundGpus);
-    const running = notebooks.filter(({ state }) => state === 'running');
+    const running = notebooks.filter(({ state }) => state.is === 'running');
     assert.equal(new Set(held.map(({ kernel }) => kernel)), new Set(running.map(({ id }) => id)));
     ran += held.length;
     const open = EVENTS.filter((event) => event.at <= minutes * 60_000);

@@ -1,7 +1,10 @@
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
+import { stateText } from '../../core/status/words.ts';
 import type { HostStatus, KernelStatus, SystemStatus } from '../../live/api/admin-types.ts';
 import { NO_USAGE } from '../../live/api/gpu-usage.ts';
+import { savingStatus } from '../../live/api/saving-status.ts';
+import type { PinKind } from '../../live/log/pins.ts';
 import { linesOf } from '../../web/happenings.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from '../../web/model/view.ts';
 import { inOrder, sortBy } from '../../web/order.ts';
@@ -49,7 +52,7 @@ function opened(id: string, more: Partial<NotebookView> = {}): NotebookView {
     isKnown: true,
     path: `${id}.ipynb`,
     user: 'ann',
-    state: 'idle',
+    state: { is: 'idle' },
     gpus: 1,
     replicas: [
       { host: 'h10', state: 'ready' },
@@ -124,59 +127,49 @@ test('each host has the state that matters most, and lost ones stay in the list'
   );
 });
 
-test('a notebook says what it waits for, what it holds, and where its copies are', () => {
-  const waits = cell({ status: 'waiting' });
-  const notebooks = [
-    opened('a', { state: 'waiting', cell: waits }),
-    opened('b'),
-    opened('#7', { isKnown: false }),
-  ];
+test('a row has the state and reason of the gateway, what its kernel holds, and its hosts', () => {
   const socket = { name: 's', reason: 'an open socket' };
   const held = { unreplicated: [socket], pinned: ['s: an open socket', 'a thread'] };
+  const replica = { pid: 1, role: 'follower', applied: 1, process: 'ready' } as const;
+  const replicas = ['h10', 'h2'].map((host) => ({ ...replica, id: host, host }));
   const kernels = [
-    kernelStatus('a'),
-    kernelStatus('b', { stateBytes: 5, ...held }),
+    kernelStatus('a', { notebookState: { is: 'waiting', for: 'quota' }, why: 'over quota.' }),
+    kernelStatus('b', { notebookState: { is: 'idle' }, gpus: 4, replicas, ...held }),
     kernelStatus('c1234567890', { state: 'lost-quorum' }),
-    kernelStatus('d', { state: 'asleep', path: 'd.ipynb', ...held }),
+    kernelStatus('d', { notebookState: { is: 'hibernated' }, ...held }),
   ];
-  const waiting = [cell({ notebook: '#7' }), waits];
-  const rows = notebookRows(view({ notebooks, waiting }), status([], kernels));
+  const notebooks = [opened('a', { state: { is: 'running' } }), opened('b'), opened('closed')];
+  const rows = notebookRows(view({ notebooks }), status([], kernels));
   assert.equal(
-    rows.map(({ name, state, why }) => `${name} ${state} ${why}`.trim()),
-    [
-      'a.ipynb waiting for 2 GPUs, position 2 in the queue',
-      'b.ipynb idle',
-      'kernel c1234567 lost',
-      'd.ipynb asleep',
-    ],
+    rows.map(({ state, why }) => `${stateText(state)} ${why}`.trim()),
+    ['waiting for GPU quota over quota.', 'idle', 'unknown', 'hibernated'],
   );
   assert.equal(rows[1]!.held, ['s: an open socket', 'a thread']);
   assert.equal(rows[3]!.held, [], 'what cannot be kept ends when the notebook falls asleep');
-  assert.equal(rows[1]!.hosts, ['h2', 'h10']);
+  assert.equal([rows[1]!.hosts, rows[1]!.gpus], [['h2', 'h10'], 4]);
   const faults = faultsOf([hostIn('up')], rows).map(({ what }) => what);
   assert.equal(faults, ['Too few replicas are left for kernel c1234567.']);
 });
 
-test('a cell waits while its process loads, however the reason is worded', () => {
-  const stateWith = (more: { reason: string; why?: string; isLoading?: true }): string[] => {
-    const queue = [{ cell: 0, state: 'waiting' as const, isAccepted: true, sinceMs: 0, ...more }];
-    const notebooks = [opened('a', { state: 'running', cell: cell() })];
-    const [row] = notebookRows(view({ notebooks }), status([], [kernelStatus('a', { queue })]));
-    return [row!.state, row!.why];
+test('a row is marked if its variables are tied to its process, or saved with caveats', () => {
+  const markOf = (language: string, pinned: string[], pinKinds: PinKind[]): string => {
+    const report = {
+      unreplicated: [],
+      pinned,
+      pinKinds,
+      stateBytes: 1,
+      verification: 'pending' as const,
+    };
+    const kernel = kernelStatus('a', { pinned, pinKinds, saving: savingStatus(language, report) });
+    return notebookRows(undefined, status([], [kernel]))[0]!.mark;
   };
-  const why = 'it imports torch';
-  assert.equal(stateWith({ reason: `Patience: ${why}`, why, isLoading: true }), ['waiting', why]);
-  assert.equal(stateWith({ reason: 'behind loading.ipynb' }), ['running', '']);
-});
-
-test('a suspended cell is called so, and an idle notebook has the GPUs that %gpus chose', () => {
-  const suspended = cell({ status: 'waiting', isSuspended: true });
-  const notebooks = [opened('a', { state: 'waiting', cell: suspended }), opened('b')];
-  const rows = notebookRows(view({ notebooks }), status([], [kernelStatus('b', { gpus: 4 })]));
-  assert.equal(
-    rows.map(({ state, gpus }) => `${state} ${gpus}`),
-    ['suspended 2', 'idle 4'],
+  assert.is(markOf('python', [], []), '');
+  assert.is(markOf('python', ['a thread'], ['activity']), 'Pinned to its process: a thread');
+  assert.is(
+    markOf('python', ['loss: its graph'], ['graph']),
+    'Saved with caveats: loss: its graph',
   );
+  assert.match(markOf('R', [], []), /^Tied to its process/);
 });
 
 test('the saved size is shown however small it is, unless it is unknown', () => {
@@ -207,24 +200,10 @@ test('a GPU that is out of use is a fault, with its reason', () => {
   assert.is(fault?.advice, 'a process holds GPU 0.');
 });
 
-test('a notebook of the past slept when none of its copies had a process', () => {
-  const at = (state: 'recovering' | 'ready') => [{ host: 'h1', state }];
-  const notebooks = [
-    opened('a', { state: 'starting', replicas: at('recovering') }),
-    opened('b', { state: 'idle', replicas: at('ready') }),
-    opened('c', { state: 'running', replicas: at('recovering') }),
-  ];
-  const rows = notebookRows(view({ isPast: true, notebooks }), undefined);
-  assert.equal(
-    rows.map(({ state }) => state),
-    ['asleep', 'idle', 'running'],
-  );
-});
-
 test('rows stay where they are while numbers change, and a new one comes last', () => {
   const rowsOf = (idle: Record<string, number>) => {
     const kernels = Object.entries(idle).map(([id, idleMs]) =>
-      kernelStatus(id, { path: `${id}.ipynb`, idleMs }),
+      kernelStatus(id, { path: `${id}.ipynb`, idleMs, notebookState: { is: 'idle' } }),
     );
     return notebookRows(undefined, status([], kernels));
   };
@@ -254,10 +233,29 @@ test('the way of a cell is told in a sentence, with what its user waited for', (
     'It started on h1 after 12 s: no host had enough GPUs or GPU memory free.',
   );
   assert.is(wayText(cell({ steps: steps.slice(2) })), 'It started on h1 at once.');
-  assert.match(wayText(cell({ steps, status: 'waiting' })), /^It has waited for 12 s: no host/);
   assert.match(
-    wayText(cell({ status: 'aborted', reason: 'aborted-cancelled' })),
-    /cancelled before it ran/,
+    wayText(cell({ steps: steps.slice(0, 2), status: 'waiting' })),
+    /^It has waited for 12 s: no host/,
+  );
+  assert.is(
+    wayText(cell({ status: 'aborted', outcome: { is: 'cancelled' } })),
+    'It was cancelled.',
+  );
+});
+
+test('a later suspension is no late start, and GPUs that were free explain no wait', () => {
+  const steps = [
+    { step: 'gateway', ms: 5 },
+    { step: 'run', ms: 60_000 },
+    { step: 'suspended', ms: 2_734_000 },
+  ] as const;
+  assert.is(
+    wayText(cell({ steps, reason: 'suspended' })),
+    'It started on h1 at once. Later it was suspended for 45 min 34 s in favour of other work.',
+  );
+  assert.is(
+    wayText(cell({ steps: [{ step: 'state_read', ms: 5_600 }], reason: 'executor-reused' })),
+    'It started on h1 after 5.6 s: most of that time went to loading variables.',
   );
 });
 
@@ -298,20 +296,6 @@ test('hosts raise no false alarm while the view of the scheduler is loading', ()
   const faults = (host: HostStatus) => faultsOf(hostRows(undefined, status([host])), []);
   assert.equal(faults(told('h1')), []);
   assert.match(faults(told('h1', { state: 'drained' }))[0]!.what, /^No host is in service/);
-});
-
-test('a busy notebook has its state before the journal has loaded', () => {
-  const cell = { cell: 1, isAccepted: true, reason: '', sinceMs: 0 };
-  const queues: KernelStatus['queue'][] = [
-    [{ ...cell, state: 'running' }],
-    [{ ...cell, state: 'waiting' }],
-    [{ ...cell, state: 'running', isLoading: true }],
-  ];
-  const kernels = queues.map((queue, at) => kernelStatus(`k${at}`, { state: 'busy', queue }));
-  assert.equal(
-    notebookRows(undefined, status([], kernels)).map(({ state }) => state),
-    ['running', 'waiting', 'waiting'],
-  );
 });
 
 test.run();

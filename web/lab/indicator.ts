@@ -5,7 +5,7 @@ import {
 } from '../../live/api/notebook-status.ts';
 import { SAVING_LABELS } from '../../live/api/saving-status.ts';
 import { ask, CHANGE_MS } from './ask.ts';
-import type { Application, Kernel, Lab, NotebookPanel, Widget } from './jupyterlab.ts';
+import type { Application, Kernel, Lab, Message, NotebookPanel, Widget } from './jupyterlab.ts';
 import { openMenu } from './menu.ts';
 import { Reattachment } from './reattachment.ts';
 import { duplicate, undo } from './variables.ts';
@@ -43,6 +43,8 @@ class Indicator {
   #status: NotebookStatus | undefined;
   #reattachment: Reattachment | undefined;
   #isAsking = false;
+  /** the administrator's action that was announced last */
+  #announced = '';
 
   constructor(lab: Lab, app: Application, panel: NotebookPanel) {
     this.#lab = lab;
@@ -65,6 +67,7 @@ class Indicator {
     const timer = setInterval(poll, POLL_MS);
     this.widget.disposed.connect(() => {
       clearInterval(timer);
+      this.#kernel?.iopubMessage.disconnect(this.#onMessage);
       this.#reattachment?.close();
       kernelChanged.disconnect(follow);
       statusChanged.disconnect(poll);
@@ -80,15 +83,31 @@ class Indicator {
     const current = (): Kernel | undefined =>
       this.#panel.sessionContext.session?.kernel ?? undefined;
     const kernel = current();
+    this.#kernel?.iopubMessage.disconnect(this.#onMessage);
     this.#kernel = undefined;
     this.#reattachment?.close();
     this.widget.setHidden(true);
     const info = await kernel?.info.catch(() => undefined);
     if (kernel !== current() || info?.supported_features?.includes(FEATURE) !== true) return;
     this.#kernel = kernel;
+    kernel!.iopubMessage.connect(this.#onMessage);
     this.#reattachment?.close();
     this.#reattachment = new Reattachment(this.#lab, this.#panel, kernel!);
     await this.#poll();
+  }
+
+  /** A kernel that an administrator shuts down answers no further poll, so its last note counts. */
+  readonly #onMessage = (_: unknown, { metadata }: Message): void => {
+    const text = metadata?.['nbos_text'];
+    if (metadata?.['nbos_note'] === 'administrator' && typeof text === 'string')
+      this.#announce(text);
+  };
+
+  #announce(text: string): void {
+    if (text === this.#announced) return;
+    this.#announced = text;
+    const name = this.#panel.title.label;
+    this.#lab.Notification.warning(`${name}: ${text}`, { autoClose: false });
   }
 
   async #poll(): Promise<void> {
@@ -105,6 +124,7 @@ class Indicator {
 
   #show(status: NotebookStatus | undefined): void {
     this.#status = status;
+    if (status?.intervention) this.#announce(status.intervention.text);
     const parts = status === undefined ? ['No response'] : summaryOf(status);
     const button = this.#button;
     button.dataset['tone'] = status === undefined ? 'none' : toneOf(status);

@@ -11,6 +11,7 @@ export interface Signal<Value = unknown> {
 export interface Message {
   readonly header: { readonly msg_type: string };
   readonly parent_header: { readonly msg_id?: string };
+  readonly metadata?: Record<string, unknown>;
   readonly content: Record<string, unknown>;
 }
 

@@ -1,6 +1,9 @@
+import { isHeldUp, type NotebookState } from '../../core/status/notebook-state.ts';
+import { stateLabel } from '../../core/status/words.ts';
 import { gpusText } from '../../core/text.ts';
+import { ACTION_WORDS } from '../../live/api/interventions.ts';
 import type { NotebookStatus } from '../../live/api/notebook-status.ts';
-import { needsAttention, SAVING_LABELS } from '../../live/api/saving-status.ts';
+import { SAVING_LABELS, savingMark } from '../../live/api/saving-status.ts';
 
 /** This file builds the texts of the toolbar button, its tooltip and its menu. */
 
@@ -16,25 +19,45 @@ function memoryText({ mb, ofMb }: NonNullable<NotebookStatus['gpuMemory']>): str
   return `${(mb / 1024).toFixed(1)}${ofMb === null ? '' : ` of ${Math.round(ofMb / 1024)}`} GB`;
 }
 
+function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
 function hoursText(hours: number): string {
   return String(Number(hours.toFixed(hours < 1 ? 2 : 1)));
 }
 
 /** Chooses the colour of the toolbar button's status dot: holding GPUs, waiting, or neither. */
-export function toneOf({ state, gpus }: NotebookStatus): 'holds' | 'waits' | 'none' {
-  if (state === 'waiting' || state === 'suspended') return 'waits';
-  return gpus.held > 0 ? 'holds' : 'none';
+export function toneOf(status: NotebookStatus): 'holds' | 'waits' | 'none' {
+  if (isHeldUp(stateOf(status))) return 'waits';
+  return status.gpus.held > 0 ? 'holds' : 'none';
 }
 
-function stateText({ state, waitsForHost, waitsForMemory, gpus }: NotebookStatus): string {
-  const { held, asked, each, isShared } = gpus;
-  if (waitsForHost) return 'Waiting for its host';
-  if (state === 'waiting') return asked > 0 ? `Waiting for ${gpusText(asked)}` : 'Waiting';
-  if (state === 'suspended') return waitsForMemory ? 'Waiting for GPU memory' : 'Suspended';
+/** Gateways of earlier versions send only the coarse `state`. */
+function stateOf({
+  notebookState,
+  state,
+  waitsForHost,
+  waitsForMemory,
+  gpus,
+}: NotebookStatus): NotebookState {
+  if (notebookState !== undefined) return notebookState;
+  if (waitsForHost || waitsForMemory)
+    return { is: 'waiting', for: waitsForHost ? 'host' : 'memory' };
+  return state === 'waiting'
+    ? { is: state, for: gpus.asked > 0 ? 'gpus' : 'kernel' }
+    : { is: state };
+}
+
+/** JupyterLab itself shows whether a kernel runs or idles, so the button then shows its GPUs. */
+function buttonText(status: NotebookStatus): string {
+  const { held, asked, each, isShared } = status.gpus;
+  const state = stateOf(status);
+  if (isHeldUp(state)) return stateLabel(state, asked);
   if (held > 0) return isShared ? 'On a shared GPU' : `Holding ${gpusText(held)}`;
-  if (state === 'hibernated') return 'Hibernated';
-  if (state === 'starting') return 'Starting';
-  return state === 'running' || each === 0 ? 'No GPU' : `${gpusText(each)} on demand`;
+  if (state.is !== 'running' && state.is !== 'idle' && state.is !== 'parked')
+    return stateLabel(state);
+  return state.is === 'running' || each === 0 ? 'No GPU' : `${gpusText(each)} on demand`;
 }
 
 /** The start of a pin's reason, such as "sock: socket". The tooltip and the menu have all of it. */
@@ -49,10 +72,10 @@ function briefly(reason: string): string {
 function savedText({ state, variables }: NotebookStatus): string {
   const { replicated, unsaved, pin, saving, caveats } = variables;
   if (saving?.state === 'pinned') return state === 'hibernated' ? '' : SAVING_LABELS.pinned;
-  if (caveats && saving && !needsAttention(saving)) return SAVING_LABELS.caveats;
   // A lag ends by itself.
   if (saving?.state === 'lagging') return '';
-  if (saving !== undefined) return needsAttention(saving) ? SAVING_LABELS[saving.state] : '';
+  const mark = saving && savingMark(saving, caveats ?? []);
+  if (saving !== undefined) return mark === undefined ? '' : SAVING_LABELS[mark.state];
   // Fall back to the older status fields: gateways of version 0.2 do not send `saving`.
   if (!replicated) return '';
   if (pin !== '') return 'Pinned';
@@ -61,11 +84,12 @@ function savedText({ state, variables }: NotebookStatus): string {
 
 /** The text segments of the toolbar button, most important first. */
 export function summaryOf(status: NotebookStatus): string[] {
-  const { gpuMemory, hours } = status;
+  const { gpuMemory, hours, intervention } = status;
   const saved = status.loss ? 'Cell lost' : savedText(status);
   const max = hours.left === null ? '' : ` of ${hoursText(hours.used + hours.left)}`;
   return [
-    stateText(status),
+    buttonText(status),
+    intervention ? capitalized(`${ACTION_WORDS[intervention.action]} by ${intervention.by}`) : '',
     ...(gpuMemory === null ? [] : [`${memoryText(gpuMemory)}${gpuMemory.parked ? ' parked' : ''}`]),
     saved,
     // A segment of its own, so that a narrow toolbar hides only the reason.
@@ -82,6 +106,7 @@ export function detailsOf(status: NotebookStatus): string[] {
   const left = hours.left === null ? '' : `, ${hoursText(hours.left)} left`;
   return [
     stateSentence(status),
+    ...(status.intervention ? [status.intervention.text] : []),
     ...(status.keepsRunning ? ['Cells keep running when you leave.'] : []),
     ...(status.loss ? [status.loss] : []),
     ...(gpuMemory === null ? [] : [`GPU memory: ${memoryText(gpuMemory)}${where}.`]),
@@ -98,7 +123,7 @@ function ramSentence({ mb, userMb, mostMb }: NonNullable<NotebookStatus['memory'
 }
 
 function stateSentence({ state, reason, host, gpus, slept }: NotebookStatus): string {
-  if (reason !== '') return reason.charAt(0).toUpperCase() + reason.slice(1);
+  if (reason !== '') return capitalized(reason);
   const why = slept === undefined ? '' : `Hibernated because ${slept.reason}. `;
   if (state === 'hibernated') return `${why}The next cell wakes this kernel with its variables.`;
   if (state === 'starting') return 'The kernel is starting.';

@@ -3,11 +3,19 @@ import { REFUSALS, type Refusal } from '../../core/reasons.ts';
 import {
   type Execution,
   enterStep,
+  isUnderWay,
   STEP,
   STEPS,
   stoodStillMs,
 } from '../../core/state/execution.ts';
 import type { State } from '../../core/state/state.ts';
+import {
+  cellState,
+  type KernelFacts,
+  type NotebookState,
+  scheduledCell,
+} from '../../core/status/notebook-state.ts';
+import type { Outcome } from '../../core/status/outcome.ts';
 import type { CellView } from './view.ts';
 
 /** The dashboard's data on one cell execution. Times are in ms on the scheduler's clock. */
@@ -26,6 +34,10 @@ export interface CellRow {
   /** ms that the cell spent in each phase (queue, run, …), in the order of `STEPS` */
   readonly steps: readonly number[];
   readonly refused: Refused;
+  /** present until the cell has ended */
+  readonly state?: NotebookState | undefined;
+  /** Present once the cell has ended. The journal may have it just after the scheduler's reply. */
+  outcome?: Outcome | undefined;
 }
 
 /**
@@ -72,7 +84,7 @@ export function rowOf(
   refused: Refused,
 ): CellRow {
   const steps = execution.steps.slice();
-  if (status === 'running' || execution.state === 'suspended') {
+  if (status === 'running') {
     // Once a cell has started, its step durations are reported only when it ends. Until then, count
     // the elapsed time, minus suspensions, as run time.
     const stoodMs = stoodStillMs(execution, at);
@@ -97,11 +109,33 @@ export function rowOf(
   };
 }
 
+/** What the gateway has recorded of a notebook's first unanswered cell. */
+export interface OnHost {
+  readonly cell: KernelFacts['cell'];
+  /** when the host last finished preparing a cell of the notebook, on the scheduler's clock */
+  readonly preparedAt: number;
+}
+
 /** The row of a cell that has not ended. */
-export function openRowOf(execution: Readonly<Execution>, at: number, refused: Refused): CellRow {
-  const { state } = execution;
-  const isRunning = state === 'running' || state === 'suspending' || state === 'replying';
-  return rowOf(execution, isRunning ? 'running' : 'waiting', at, refused);
+export function openRowOf(
+  execution: Readonly<Execution>,
+  at: number,
+  refused: Refused,
+  { cell, preparedAt }: OnHost,
+): CellRow {
+  const state = cellState(scheduledCell(execution), cell);
+  const isStarted = isUnderWay(execution) || execution.state === 'replying';
+  const row = rowOf(execution, isStarted ? 'running' : 'waiting', at, refused);
+  const isPreparing = cell?.number === row.cell && cell.stage === 'preparing';
+  const steps = [...row.steps];
+  if (isUnderWay(execution)) {
+    // The scheduler learns only at the cell's end how much of its run was preparation.
+    const preparedMs = (isPreparing ? at : preparedAt) - execution.executedAt;
+    const ms = Math.max(0, Math.min(preparedMs, steps[STEP.run]!));
+    steps[row.gpuMillis > 0 ? STEP.device_load : STEP.state_read]! += ms;
+    steps[STEP.run]! -= ms;
+  }
+  return { ...row, state, steps, status: state.is === 'running' ? 'running' : 'waiting' };
 }
 
 function stepsIn(row: CellRow): CellView['steps'] {
@@ -120,9 +154,11 @@ export interface CellNames {
 }
 
 export function cellViewOf(row: CellRow, { epochMs, notebook, hostName }: CellNames): CellView {
-  const { cell, status, reason, migrations, attempt } = row;
+  const { cell, status, reason, migrations, attempt, state, outcome } = row;
   return {
     cell,
+    state,
+    outcome,
     status,
     reason,
     migrations,

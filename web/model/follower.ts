@@ -7,7 +7,8 @@ import { linesOf, type Stretch } from './lines.ts';
 import type { FromWorker, ToWorker } from './messages.ts';
 import { type PageLine, type Part, recordedPart, repeatedPart } from './part.ts';
 import { type JournalSource, Past } from './past.ts';
-import type { View } from './view.ts';
+import { recentOf } from './recent.ts';
+import type { Happening, View } from './view.ts';
 import { longestWaits } from './waits.ts';
 import { basisOfJournal, tryOut } from './what-if.ts';
 
@@ -44,6 +45,8 @@ export class Follower {
   #live: Live | undefined;
   /** chart data of the older files of the gateway's journal, by file name */
   readonly #stretches = new Map<string, Stretch>();
+  /** the activity of the same files, by file name, oldest first */
+  readonly #happenings = new Map<string, readonly Happening[]>();
   /** the gateway's clock minus this machine's, in ms */
   #aheadMs = Number.NEGATIVE_INFINITY;
   #isOver = false;
@@ -109,7 +112,13 @@ export class Follower {
   #archive(): void {
     if (this.#live === undefined) return;
     const { name, part } = this.#live;
-    this.#stretches.set(name, part.stretch());
+    this.#keep(name, part);
+  }
+
+  #keep(name: string, part: Part | undefined): void {
+    this.#stretches.set(name, part?.stretch() ?? EMPTY);
+    const { happenings = [] } = part?.view({ at: part.at, isPast: true, chosen: '' }) ?? {};
+    this.#happenings.set(name, happenings.toReversed());
   }
 
   /** Marks the run as finished, which freezes "now" at its last event. */
@@ -202,7 +211,16 @@ export class Follower {
       this.#chosen === ''
         ? view.cells
         : withEarlierCells(view.cells, this.#chosen, this.#stretches.values(), view.at);
-    this.#options.notify({ view: { ...view, cells } });
+    this.#options.notify({ view: { ...view, cells, happenings: this.#withEarlier(view) } });
+  }
+
+  /** Continues a view's activity into the earlier journal files, as those from before a restart. */
+  #withEarlier({ happenings, at }: View): Happening[] {
+    const firstAt = happenings.at(-1)?.at ?? at;
+    const earlier = [...this.#happenings.values()]
+      .filter((all) => all.length > 0 && all.at(-1)!.at < firstAt)
+      .sort((a, b) => a[0]!.at - b[0]!.at);
+    return recentOf([...earlier.flat(), ...happenings.toReversed()]).reverse();
   }
 
   /**
@@ -280,8 +298,8 @@ export class Follower {
     try {
       for (let next = await this.#missing(); next !== undefined; next = await this.#missing()) {
         const part = await this.#past.whole(next, this.#live?.part.epochMs ?? -1);
-        this.#stretches.set(next, part?.stretch() ?? EMPTY);
-        if (this.#chosen !== '') this.#shownAt = Number.NEGATIVE_INFINITY;
+        this.#keep(next, part);
+        this.#shownAt = Number.NEGATIVE_INFINITY;
         this.#draw(this.#options.now());
       }
     } catch {

@@ -3,7 +3,6 @@ import { fromRecordText, type RecordLine } from '../../core/record/history.ts';
 import { JOURNAL_VERSION, type JournalLine, type JournalStart } from '../../core/record/journal.ts';
 import { historyOfPart } from '../../core/record/journal-history.ts';
 import { compareRepetition, DECIDES_OTHERWISE } from '../../core/record/repetition.ts';
-import { openRowOf } from './cell-rows.ts';
 import type { Stretch } from './lines.ts';
 import { policies } from './policies.ts';
 import { recordView } from './record-view.ts';
@@ -58,7 +57,7 @@ export function repeatedPart(start: JournalStart): Part {
       cells,
       active: core.state.sessions
         .flatMap((session) => core.state.executions.slots[session?.active ?? -1] ?? [])
-        .map((execution) => openRowOf(execution, until, undefined)),
+        .map((execution) => replay.openRow(execution, until)),
       resumptions: replay.resumptions,
       hostNames: replay.hostNames,
       hostSizes: core.state.hostTypes,

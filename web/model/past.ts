@@ -71,7 +71,7 @@ export class Past {
     const at = momentMs - part.epochMs;
     for (; opened.next < lines.length; opened.next++) {
       const line = lines[opened.next]!;
-      if (line.t === 'event' && line.event.at > at) break;
+      if ((line.t === 'event' ? line.event.at : 'at' in line ? line.at : 0) > at) break;
       part.take(line);
     }
     const earliest = start.t === 'record' ? start.history.fromMs : part.at;

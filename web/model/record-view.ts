@@ -7,10 +7,14 @@ import {
   runSpan,
 } from '../../core/record/history.ts';
 import { STEP } from '../../core/state/execution.ts';
+import { notebookState } from '../../core/status/notebook-state.ts';
+import type { Outcome } from '../../core/status/outcome.ts';
 import type { NamedGpu, NamedHolder } from '../../live/api/gpu-usage.ts';
 import { cellViewOf, hostNameIn } from './cell-rows.ts';
-import { rowOfRecord } from './recorded.ts';
-import { SHOWN_HAPPENINGS, type Wanted } from './replay-view.ts';
+import { changesBetween } from './kernel-changes.ts';
+import { recentOf } from './recent.ts';
+import { outcomeOfRecord, rowOfRecord, scheduledAt } from './recorded.ts';
+import type { Wanted } from './replay-view.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from './view.ts';
 
 /** Builds the view of one moment from a run's recorded outcomes, without running the scheduler. */
@@ -20,7 +24,9 @@ export function recordView(record: RecordLine, { at, isPast, chosen }: Wanted): 
   const hosts = history.hosts.filter(({ requestedAt, endAt }) => isThere(requestedAt, endAt, at));
   const up = hosts.filter(({ upAt }) => isThere(upAt, -1, at));
   const open = history.sessions.filter(({ openedAt, closedAt }) => isThere(openedAt, closedAt, at));
-  const notebooks = open.map((session) => builder.notebook(session));
+  const notebooks = open
+    .map((session) => builder.notebook(session))
+    .filter(({ state }) => state.is !== 'closed');
   const active = notebooks.flatMap(({ cell }) => cell ?? []);
   const waiting = active.filter(({ status }) => status === 'waiting');
   const running = active.filter(({ status }) => status === 'running');
@@ -108,7 +114,9 @@ class RecordViewBuilder {
     return { id: name, state, isSuspect: false, gpuType, replicas: [] };
   }
 
-  notebook({ session, id, isKnown, path, user, need, openedAt }: PastSession): NotebookView {
+  notebook(past: PastSession): NotebookView {
+    const { session, id, isKnown, path, user, need, openedAt, isAdopted, kernelLines } = past;
+    const facts = kernelLines?.findLast(({ at }) => at <= this.#at)?.facts ?? { life: 'awake' };
     const cells = this.#cells.get(session) ?? [];
     const [active, ...queued] = cells.filter(({ endedAt }) => endedAt === -1 || endedAt > this.#at);
     const done = cells.filter(({ endedAt }) => isThere(endedAt, -1, this.#at));
@@ -118,7 +126,8 @@ class RecordViewBuilder {
       isKnown,
       path,
       user,
-      state: cell === undefined ? 'idle' : cell.status === 'running' ? 'running' : 'waiting',
+      state: notebookState(facts, active && scheduledAt(active, this.#at)),
+      isAdopted,
       gpus: need.gpuMillis / 1000,
       replicas: [],
       host: cell?.host || this.#hostName(done.at(-1)?.ranOn ?? -1),
@@ -131,7 +140,7 @@ class RecordViewBuilder {
   }
 
   #cell(past: PastCell): CellView {
-    return cellViewOf(rowOfRecord(past, this.#at), {
+    return cellViewOf(rowOfRecord(past, this.#at, this.#history), {
       epochMs: this.#history.epochMs,
       notebook: this.#sessions.get(past.session)?.id ?? `#${past.session}`,
       hostName: (host) => this.#hostName(host),
@@ -149,31 +158,40 @@ class RecordViewBuilder {
   /** The activity log's events up to the shown moment, newest first. */
   happenings(): Happening[] {
     const { hosts, sessions, epochMs, fromMs } = this.#history;
-    const all: { at: number; kind: Happening['kind']; about: About }[] = [];
+    const all: ({ at: number; kind: Happening['kind'] } & About)[] = [];
     const add = (at: number, kind: Happening['kind'], about: About): void => {
-      if (at >= fromMs && at <= this.#at) all.push({ at, kind, about });
+      if (at >= fromMs && at <= this.#at) all.push({ at, kind, ...about });
     };
     for (const { host, upAt, endAt, end } of hosts) {
       add(upAt, 'host-up', { host });
       if (upAt !== -1) add(endAt, 'host-down', { host, detail: end });
     }
-    for (const { session, openedAt } of sessions) add(openedAt, 'opened', { session });
+    for (const { session, openedAt, isAdopted, kernelLines = [] } of sessions) {
+      if (!isAdopted) add(openedAt, 'opened', { session });
+      for (const [index, line] of kernelLines.entries())
+        for (const { kind, detail } of changesBetween(kernelLines[index - 1], line))
+          add(line.at, kind, { session, detail });
+    }
     for (const past of [...this.#cells.values()].flat()) {
       const { session, ranOn: host, steps, submittedAt } = past;
       if (steps[STEP.queue]! + steps[STEP.provisioning]! > 0)
         add(submittedAt + steps[STEP.gateway]!, 'wait', { session, past, detail: past.reason });
       add(runSpan(past)?.[0] ?? -1, 'start', { session, past, host });
-      add(past.endedAt, 'reply', { session, past, host, detail: past.status });
+      add(past.endedAt, 'reply', {
+        session,
+        past,
+        host,
+        outcome: outcomeOfRecord(past, this.#history),
+      });
     }
-    for (const { session, closedAt } of sessions) add(closedAt, 'closed', { session });
-    const first = Math.max(0, all.length - SHOWN_HAPPENINGS);
-    return all
-      .sort((a, b) => a.at - b.at)
-      .slice(first)
-      .map(({ at, kind, about: { host = -1, session = -1, past, detail = '' } }, index) => {
+    for (const { session, closedAt, kernelLines } of sessions)
+      if (kernelLines?.at(-1)?.facts.life !== 'closed') add(closedAt, 'closed', { session });
+    return recentOf(all.sort((a, b) => a.at - b.at))
+      .map(({ at, kind, host = -1, session = -1, past, detail = '', outcome }, number) => {
         const named = this.#sessions.get(session);
         return {
-          number: first + index,
+          number,
+          outcome,
           at: epochMs + at,
           kind,
           host: this.#hostName(host),
@@ -193,4 +211,5 @@ interface About {
   readonly session?: number;
   readonly past?: PastCell;
   readonly detail?: string;
+  readonly outcome?: Outcome;
 }

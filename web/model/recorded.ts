@@ -1,5 +1,7 @@
 import { type History, isThere, type PastCell, runSpan } from '../../core/record/history.ts';
 import { STEP } from '../../core/state/execution.ts';
+import { cellState, type ScheduledCell } from '../../core/status/notebook-state.ts';
+import { type Outcome, outcomeOf } from '../../core/status/outcome.ts';
 import type { CellRow } from './cell-rows.ts';
 import type { Stretch } from './lines.ts';
 import type { Sample } from './samples.ts';
@@ -34,17 +36,21 @@ export function stretchOfRecord(history: History): Stretch {
     hostSizes: hosts.map(({ gpuMillis }) => ({ gpus: gpuMillis / 1000 })),
     mostHosts: counts.reduce((max, count) => Math.max(max, count), 0),
     samples: samplesOf(changesOf(history), fromMs, untilMs),
-    cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt)),
+    cells: ended.map((cell) => rowOfRecord(cell, cell.endedAt, history)),
     active: cells
       .filter(({ status }) => status === 'unfinished')
-      .map((cell) => rowOfRecord(cell, untilMs)),
+      .map((cell) => rowOfRecord(cell, untilMs, history)),
     hostNames: new Map(hosts.map(({ host, name }) => [host, name])),
     needed: cells.length === 0 ? levels : [],
   };
 }
 
 /** Rebuilds the status and durations that a recorded cell had at the time `at`. */
-export function rowOfRecord(past: PastCell, at: number): CellRow {
+export function rowOfRecord(
+  past: PastCell,
+  at: number,
+  history: Pick<History, 'isSimulated'>,
+): CellRow {
   const isOver = past.endedAt !== -1 && past.endedAt <= at;
   const hasStarted = (runSpan(past)?.[0] ?? Number.POSITIVE_INFINITY) <= at;
   const soFar = hasStarted ? 'running' : 'waiting';
@@ -62,7 +68,29 @@ export function rowOfRecord(past: PastCell, at: number): CellRow {
     attempt: past.attempt,
     steps: isOver ? past.steps : stepsWithin(past.steps, at - past.submittedAt),
     refused: undefined,
+    state: isOver ? undefined : cellState(scheduledAt(past, at), undefined),
+    outcome: isOver ? outcomeOfRecord(past, history) : undefined,
   };
+}
+
+/** A cell's stage at the time `at`, as far as the sums of its steps tell; see `stepsWithin`. */
+export function scheduledAt(past: PastCell, at: number): ScheduledCell {
+  const cell = { number: past.cell, hasGpus: past.need.gpuMillis > 0 };
+  if ((runSpan(past)?.[0] ?? Number.POSITIVE_INFINITY) <= at) return { ...cell, stage: 'running' };
+  const steps = stepsWithin(past.steps, at - past.submittedAt);
+  if (steps[STEP.suspended]! > 0) return { ...cell, stage: 'suspended' };
+  if (steps[STEP.container_start]! + steps[STEP.migration]! > 0)
+    return { ...cell, stage: 'container-wait' };
+  if (past.reason === 'waited-for-quota') return { ...cell, stage: 'quota-wait' };
+  return { ...cell, stage: past.reason === 'kernel-starting' ? 'kernel-wait' : 'gpu-wait' };
+}
+
+export function outcomeOfRecord(
+  { outcome, status, reason }: PastCell,
+  { isSimulated = false }: Pick<History, 'isSimulated'>,
+): Outcome {
+  if (status === 'unfinished' || status === 'unknown') return { is: 'unknown' };
+  return outcome ?? outcomeOf({ of: 'decision', status, reason, isSimulated });
 }
 
 const WAITS = [

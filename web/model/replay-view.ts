@@ -2,13 +2,14 @@ import { clusterUsage } from '../../core/gpus/usage.ts';
 import type { Execution } from '../../core/state/execution.ts';
 import { devicesIn } from '../../core/state/gpu.ts';
 import type { Host } from '../../core/state/host.ts';
-import { isUsable, type Session } from '../../core/state/session.ts';
+import type { Session } from '../../core/state/session.ts';
+import { isHeldUp, type NotebookState } from '../../core/status/notebook-state.ts';
 import { type NamedUsage, namedUsage } from '../../live/api/gpu-usage.ts';
-import { type CellRow, cellViewOf, hostNameIn, openRowOf } from './cell-rows.ts';
+import { type CellRow, cellViewOf, hostNameIn } from './cell-rows.ts';
+import { recentOf } from './recent.ts';
 import type { RawHappening, Replay } from './replay.ts';
 import type { CellView, Happening, HostView, NotebookView, View } from './view.ts';
 
-export const SHOWN_HAPPENINGS = 300;
 const STATES = { pending: 'coming', up: 'up', draining: 'draining', releasing: 'leaving' } as const;
 
 /** A request for a view of the cluster: the moment to show, and the selected notebook. */
@@ -27,9 +28,13 @@ export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View
   const { state } = replay.core;
   const { totals, queue } = state;
   const builder = new ReplayViewBuilder(replay, at);
-  const notebooks = state.sessions.flatMap((session) =>
-    session === undefined || session.state === 'closed' ? [] : [builder.notebook(session)],
-  );
+  const states = new Map<number, NotebookState>();
+  const notebooks = state.sessions.flatMap((session) => {
+    if (session === undefined || session.state === 'closed') return [];
+    const notebook = builder.notebook(session);
+    states.set(session.id, notebook.state);
+    return notebook.state.is === 'closed' ? [] : notebook;
+  });
   // Count excluded GPUs, to subtract them from the total. The scheduler models a small host as one
   // with `gpusPerHost` GPUs, of which the missing ones are excluded.
   const excluded = state.hosts
@@ -48,22 +53,19 @@ export function replayView(replay: Replay, { at, isPast, chosen }: Wanted): View
       hosts: totals.hosts,
       notebooks: totals.sessionsOpen,
       running: totals.running,
-      waiting: notebooks.filter((notebook) => notebook.state === 'waiting').length,
+      waiting: notebooks.filter((notebook) => isHeldUp(notebook.state)).length,
     },
     // Hide a fixed cluster's pending hosts: they are only placeholders for hosts that may join.
     hosts: state.hosts
       .filter((host) => host.state !== 'gone' && !(state.config.fixed && host.state === 'pending'))
       .map((host) => builder.host(host)),
-    gpuUsage: builder.usage(),
+    gpuUsage: builder.usage(states),
     mbPerGb: replay.isSimulated ? 1000 : 1024,
     notebooks,
     waiting: queue.inOrder().map((execution) => builder.execution(execution)),
     cells: builder.cellsOf(chosen),
-    happenings: replay.happenings
-      .slice(-SHOWN_HAPPENINGS)
-      .map((each, index, all) =>
-        builder.happening(each, replay.forgotten + replay.happenings.length - all.length + index),
-      )
+    happenings: recentOf(replay.happenings)
+      .map((each) => builder.happening(each))
       .reverse(),
   };
 }
@@ -81,14 +83,18 @@ class ReplayViewBuilder {
     return this.#replay.core.state;
   }
 
-  usage(): NamedUsage {
-    const usage = namedUsage(clusterUsage(this.#state, this.#at), {
-      host: this.hostId,
-      session: (session) => {
-        const known = this.#replay.names.get(session);
-        return known && { kernel: known.kernel, user: known.user, name: known.path };
+  usage(states: ReadonlyMap<number, NotebookState>): NamedUsage {
+    const usage = namedUsage(
+      clusterUsage(this.#state, this.#at),
+      {
+        host: this.hostId,
+        session: (session) => {
+          const known = this.#replay.names.get(session);
+          return known && { kernel: known.kernel, user: known.user, name: known.path };
+        },
       },
-    });
+      states,
+    );
     if (this.#state.sharesGpus) return usage;
     // A journal of whole GPUs lacks the memory of running cells, so bars of memory would mislead.
     return { ...usage, gpus: usage.gpus.map((gpu) => ({ ...gpu, totalMb: 0 })) };
@@ -127,7 +133,8 @@ class ReplayViewBuilder {
       isKnown: told !== undefined,
       path: told?.path ?? '',
       user: told?.user ?? '',
-      state: this.#stateOf(session, cell),
+      state: this.#replay.stateOf(session),
+      isAdopted: told?.isAdopted,
       gpus: cell?.gpus ?? need.gpuMillis / 1000,
       replicas: replicas.map(({ host, state }) => ({ host: this.hostId(host), state })),
       host: last,
@@ -139,19 +146,8 @@ class ReplayViewBuilder {
     };
   }
 
-  #stateOf(session: Session, cell: CellView | undefined): NotebookView['state'] {
-    if (cell !== undefined) return cell.status === 'running' ? 'running' : 'waiting';
-    if (!this.#state.keepsKernels) return 'idle';
-    if (session.kernel === 'idle') return 'asleep';
-    return isUsable(session) ? 'idle' : 'starting';
-  }
-
   execution(execution: Readonly<Execution>): CellView {
-    const { state } = execution;
-    const refused = this.#replay.refusedFor(execution);
-    const cell = this.cell(openRowOf(execution, this.#at, refused));
-    const isSuspended = state === 'suspended' && execution.turn?.awaitedMb === undefined;
-    return isSuspended ? { ...cell, isSuspended: true } : cell;
+    return this.cell(this.#replay.openRow(execution, this.#at));
   }
 
   cell(row: CellRow): CellView {
@@ -177,14 +173,15 @@ class ReplayViewBuilder {
     ];
   }
 
-  happening(raw: RawHappening, number: number): Happening {
-    const { at, kind, host, session, cell, gpuMillis, detail } = raw;
+  happening(raw: RawHappening): Happening {
+    const { number, at, kind, host, session, cell, gpuMillis, detail, outcome } = raw;
     const told = this.#replay.names.get(session);
     return {
       number,
       kind,
       cell,
       detail,
+      outcome,
       at: this.moment(at),
       host: this.hostId(host),
       notebook: this.notebookId(session),

@@ -1,5 +1,5 @@
 import { recordedConfig } from '../../core/config/config.ts';
-import type { Effect, Fact } from '../../core/effects.ts';
+import type { Effect, Fact, Reply } from '../../core/effects.ts';
 import { NbosError } from '../../core/errors.ts';
 import type { Event } from '../../core/events.ts';
 import { ParkingWatch } from '../../core/gpus/parking-watch.ts';
@@ -7,16 +7,30 @@ import type { Policy } from '../../core/policies/policy.ts';
 import type { PastSession } from '../../core/record/history.ts';
 import {
   JOURNAL_VERSION,
+  type JournalKernel,
   type JournalLine,
+  type JournalOutcome,
   type JournalSession,
   type JournalStart,
+  WHOLE_JOB,
 } from '../../core/record/journal.ts';
 import { Core } from '../../core/scheduler.ts';
 import { type Execution, stoodStillMs } from '../../core/state/execution.ts';
+import type { Session } from '../../core/state/session.ts';
+import {
+  factsFromScheduler,
+  firstScheduledCell,
+  type NotebookState,
+  notebookState,
+} from '../../core/status/notebook-state.ts';
+import { type Outcome, outcomeOf } from '../../core/status/outcome.ts';
+import { jobIdOf } from '../../live/api/job-name.ts';
 import { GpuMemoryWatch } from '../../sim/recorded/gpu-memory.ts';
-import { type CellRow, type Refused, refusedBy, rowOf } from './cell-rows.ts';
+import { type CellRow, openRowOf, type Refused, refusedBy, rowOf } from './cell-rows.ts';
+import { changesBetween } from './kernel-changes.ts';
 import type { Resumption } from './lines.ts';
 import { policies } from './policies.ts';
+import { recentOf } from './recent.ts';
 import { Samples } from './samples.ts';
 import type { Happening, HappeningKind } from './view.ts';
 
@@ -25,6 +39,7 @@ import type { Happening, HappeningKind } from './view.ts';
  * by names, and its time is converted to wall-clock time.
  */
 export interface RawHappening {
+  readonly number: number;
   readonly at: number;
   readonly kind: HappeningKind;
   readonly host: number;
@@ -32,6 +47,7 @@ export interface RawHappening {
   readonly cell: number;
   readonly gpuMillis: number;
   readonly detail: Happening['detail'];
+  outcome?: Outcome;
 }
 
 const FACTS: Partial<Record<Fact['fact'], HappeningKind>> = {
@@ -41,9 +57,12 @@ const FACTS: Partial<Record<Fact['fact'], HappeningKind>> = {
   migrate: 'migrate',
   'replica-lost': 'replica-lost',
   suspend: 'suspend',
-  resume: 'resume',
 };
-const KEPT_HAPPENINGS = 2_000;
+/** Above this number, events are thinned out to those that a view shows. */
+const MAX_HAPPENINGS = 2_000;
+const NO_DETAILS = { host: -1, session: -1, cell: -1, gpuMillis: 0, detail: '' };
+/** The first version of the journal that has kernels' facts and cells' outcomes. */
+const WITH_OUTCOMES = 3;
 
 /**
  * Replays one journal part through the scheduler, which reproduces the system's state at each line.
@@ -63,8 +82,20 @@ export class Replay {
   readonly names = new Map<number, JournalSession>();
   readonly hostNames = new Map<number, string>();
   happenings: RawHappening[] = [];
-  /** number of old activity events that were dropped from `happenings` */
-  forgotten = 0;
+  #happened = 0;
+  readonly #hasOutcomes: boolean;
+  /** the gateway's latest line about each session */
+  readonly #kernels = new Map<number, JournalKernel>();
+  readonly #preparedAt = new Map<number, number>();
+  /** A cell's outcome and the scheduler's reply come in either order. The first waits here. */
+  readonly #outcomes = new Map<string, Outcome>();
+  readonly #replies = new Map<string, { outcome?: Outcome | undefined }[]>();
+  /** by session: the number of the cell that the scheduler answered last */
+  readonly #answered = new Map<number, number>();
+  /** by session: the id of its latest cell that has waited for a quota */
+  readonly #overQuota = new Map<number, number>();
+  /** the time of the latest line, which may be later than the scheduler's latest event */
+  #lineAt = 0;
   events = 0;
   readonly #parkings: ParkingWatch;
   readonly #closedAt = new Map<number, number>();
@@ -101,11 +132,12 @@ export class Replay {
     this.#parkings = new ParkingWatch(this.core.state);
     // Every gateway that knows GPU memory records its decisions.
     this.isSimulated = start.hasDecisions === undefined;
+    this.#hasOutcomes = !this.isSimulated && start.v >= WITH_OUTCOMES;
   }
 
   /** The moment of the last event, on the scheduler's clock. */
   get at(): number {
-    return this.core.state.now;
+    return Math.max(this.core.state.now, this.#lineAt);
   }
 
   /**
@@ -116,6 +148,72 @@ export class Replay {
     if (line.t === 'event') this.#step(line.event, line.more ?? false);
     else if (line.t === 'session') this.names.set(line.session, line);
     else if (line.t === 'host') this.hostNames.set(line.host, line.id);
+    else if (line.t === 'kernel') this.#takeKernel(line);
+    else if (line.t === 'outcome') this.#takeOutcome(line);
+  }
+
+  #takeKernel(line: JournalKernel): void {
+    const { session, at } = line;
+    const before = this.#kernels.get(session);
+    this.#kernels.set(session, line);
+    this.#lineAt = Math.max(this.#lineAt, at);
+    const { state } = this.core;
+    const { ranOn: host = -1, need } =
+      state.executions.slots[state.sessions[session]?.active ?? -1] ?? {};
+    if (before?.facts.cell?.stage === 'preparing') this.#preparedAt.set(session, at);
+    for (const change of changesBetween(before, line))
+      this.#notify({
+        ...NO_DETAILS,
+        at,
+        session,
+        host,
+        gpuMillis: need?.gpuMillis ?? 0,
+        ...change,
+      });
+  }
+
+  #takeOutcome({ session, cell, at, outcome }: JournalOutcome): void {
+    this.#lineAt = Math.max(this.#lineAt, at);
+    const key = `${session} ${cell}`;
+    const replied = this.#replies.get(key);
+    this.#replies.delete(key);
+    for (const each of replied ?? []) each.outcome = outcome;
+    if (replied !== undefined) return;
+    // A job can end before the scheduler has had its cell.
+    if (cell === WHOLE_JOB && (this.core.state.sessions[session]?.active ?? -1) === -1)
+      this.#notify({ ...NO_DETAILS, at, session, kind: 'reply', outcome });
+    else this.#outcomes.set(key, outcome);
+  }
+
+  #isJob(session: number): boolean {
+    return jobIdOf(this.names.get(session)?.path ?? '') !== undefined;
+  }
+
+  #outcomeKey(session: number, cell: number): string {
+    return `${session} ${this.#isJob(session) ? WHOLE_JOB : cell}`;
+  }
+
+  stateOf(session: Session): NotebookState {
+    const { state } = this.core;
+    const scheduled = firstScheduledCell(state, session.id);
+    const recorded = this.#kernels.get(session.id)?.facts;
+    // The gateway's lines are samples. They may still name a cell that the scheduler has answered.
+    if (recorded !== undefined) {
+      const { cell, ...rest } = recorded;
+      const isOver = scheduled === undefined && cell?.number === this.#answered.get(session.id);
+      return notebookState(isOver ? rest : recorded, scheduled);
+    }
+    const facts = factsFromScheduler(state, session, this.isSimulated);
+    if (!this.#isJob(session.id)) return notebookState(facts, scheduled);
+    const life = session.executed > 0 && scheduled === undefined ? 'closed' : facts.life;
+    return notebookState({ life, isJob: true }, scheduled);
+  }
+
+  openRow(execution: Readonly<Execution>, at: number): CellRow {
+    const { id, session } = execution;
+    const cell = this.#kernels.get(session)?.facts.cell;
+    const preparedAt = this.#preparedAt.get(session) ?? 0;
+    return openRowOf(execution, at, this.#refused.get(id), { cell, preparedAt });
   }
 
   /** The notebooks that were open at any time in the journal lines replayed so far. */
@@ -131,28 +229,63 @@ export class Replay {
     });
   }
 
-  /** Why each host could not run this cell when the cell began to wait. */
-  refusedFor({ id }: Readonly<Execution>): Refused {
-    return this.#refused.get(id);
-  }
-
   #step(event: Event, more: boolean): void {
     this.samples.before(event.at);
+    const { slots } = this.core.state.executions;
+    const wasPaused = event.kind === 'execution-resumed' && !!slots[event.execution]?.turn?.pause;
     const effects = this.core.step(event, more);
     this.events++;
     this.gpuMemory.after(event);
     const { at } = event;
-    const none = { at, host: -1, session: -1, cell: -1, gpuMillis: 0, detail: '' };
-    if (event.kind === 'session-opened')
-      this.#notify({ ...none, kind: 'opened', session: event.session });
-    else if (event.kind === 'session-closed') {
-      this.#closedAt.set(event.session, at);
-      this.#notify({ ...none, kind: 'closed', session: event.session });
+    const none = { ...NO_DETAILS, at };
+    if (event.kind === 'session-opened') {
+      const { session } = event;
+      if (!this.names.get(session)?.isAdopted) this.#notify({ ...none, kind: 'opened', session });
+    } else if (event.kind === 'session-closed') {
+      const { session } = event;
+      this.#closedAt.set(session, at);
+      // A notebook that was shut down earlier now only loses its kept variables.
+      if (this.#kernels.get(session)?.facts.life !== 'closed')
+        this.#notify({ ...none, kind: 'closed', session });
     } else if (event.kind === 'host-suspected' && event.on)
       this.#notify({ ...none, kind: 'host-suspect', host: event.host });
-    for (const change of this.#parkings.after(event, effects)) this.#notify({ ...none, ...change });
+    // The scheduler notes a parking when it asks for one. A gateway records when its host has done it.
+    if (!this.#hasOutcomes)
+      for (const change of this.#parkings.after(event, effects))
+        this.#notify({ ...none, ...change });
     // An indexed loop for speed: this runs for every event.
     for (let index = 0; index < effects.length; index++) this.#effect(effects[index]!, event);
+    this.#noteCellEvent(event, wasPaused);
+  }
+
+  /** Notes what the scheduler has no fact for: a wait for a quota, and a resumption that is done. */
+  #noteCellEvent(event: Event, wasPaused: boolean): void {
+    const { executions, sessions, hasQuotas } = this.core.state;
+    const { at } = event;
+    if (event.kind === 'execution-resumed') {
+      const execution = executions.slots[event.execution];
+      if (wasPaused && execution !== undefined && execution.turn?.pause === undefined) {
+        const { session, cell, ranOn: host, need } = execution;
+        this.#notify({
+          at,
+          kind: 'resume',
+          host,
+          session,
+          cell,
+          gpuMillis: need.gpuMillis,
+          detail: '',
+        });
+        this.resumptions.push({ session, cell, at, suspendedMs: stoodStillMs(execution, at) });
+      }
+    }
+    if (!hasQuotas) return;
+    for (const { id, state, session, cell, need, slot } of executions.slots) {
+      if (state !== 'quota-wait' || this.#overQuota.get(session) === id) continue;
+      if (sessions[session]?.active !== slot) continue;
+      this.#overQuota.set(session, id);
+      const about = { session, cell, gpuMillis: need.gpuMillis };
+      this.#notify({ at, kind: 'wait', host: -1, ...about, detail: 'waited-for-quota' });
+    }
   }
 
   #effect(effect: Effect, cause: Event): void {
@@ -161,15 +294,28 @@ export class Replay {
       const { host, session, cell, gpuMillis } = effect;
       const detail =
         cause.kind === 'execution-adopted' && cause.session === session ? 'adopted' : '';
+      // A cell whose host was away continues as a new run, to which its outcome belongs.
+      if (this.#hasOutcomes) this.#replies.delete(this.#outcomeKey(session, cell));
       this.#notify({ at, kind: 'start', host, session, cell, gpuMillis, detail });
-    } else if (effect.kind === 'reply') {
-      const { execution, status, session, cell } = effect;
-      this.cells.push(rowOf(execution, status, at, this.#refused.get(execution.id)));
-      this.#refused.delete(execution.id);
-      const { ranOn: host, need } = execution;
-      const about = { host, session, cell, gpuMillis: need.gpuMillis };
-      this.#notify({ at, kind: 'reply', ...about, detail: status });
-    } else if (effect.kind === 'fact') this.#fact(effect, at);
+    } else if (effect.kind === 'reply') this.#reply(effect, at);
+    else if (effect.kind === 'fact') this.#fact(effect, at);
+  }
+
+  #reply({ execution, status, session, cell }: Reply, at: number): void {
+    const { id, ranOn: host, need, reason } = execution;
+    const row = rowOf(execution, status, at, this.#refused.get(id));
+    this.cells.push(row);
+    this.#refused.delete(id);
+    const key = this.#hasOutcomes ? this.#outcomeKey(session, cell) : '';
+    const recorded = this.#outcomes.get(key);
+    const outcome =
+      recorded ?? outcomeOf({ of: 'decision', status, reason, isSimulated: this.isSimulated });
+    row.outcome = outcome;
+    const about = { host, session, cell, gpuMillis: need.gpuMillis };
+    const happening = this.#notify({ at, kind: 'reply', ...about, detail: '', outcome });
+    if (!this.#hasOutcomes) return;
+    this.#answered.set(session, cell);
+    if (!this.#outcomes.delete(key)) this.#replies.set(key, [row, happening]);
   }
 
   #fact({ fact, host, session, cell, gpuMillis, detail }: Fact, at: number): void {
@@ -178,16 +324,14 @@ export class Replay {
     this.#notify({ at, kind, host, session, cell, gpuMillis, detail });
     const { state } = this.core;
     const execution = state.executions.slots[state.sessions[session]?.active ?? -1];
-    if (execution?.cell !== cell) return;
-    if (kind === 'resume')
-      this.resumptions.push({ session, cell, at, suspendedMs: stoodStillMs(execution, at) });
-    else if (kind === 'wait' && !this.#refused.has(execution.id))
+    if (kind === 'wait' && execution?.cell === cell && !this.#refused.has(execution.id))
       this.#refused.set(execution.id, refusedBy(state, execution));
   }
 
-  #notify(happening: RawHappening): void {
-    if (this.happenings.push(happening) < 2 * KEPT_HAPPENINGS) return;
-    this.happenings = this.happenings.slice(KEPT_HAPPENINGS);
-    this.forgotten += KEPT_HAPPENINGS;
+  #notify(told: Omit<RawHappening, 'number'>): RawHappening {
+    const happening = { ...told, number: this.#happened++ };
+    if (this.happenings.push(happening) > MAX_HAPPENINGS)
+      this.happenings = recentOf(this.happenings);
+    return happening;
   }
 }

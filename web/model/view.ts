@@ -1,5 +1,7 @@
 import type { DelayStep, RunStep } from '../../core/cell-steps.ts';
 import type { Refusal } from '../../core/reasons.ts';
+import type { NotebookState } from '../../core/status/notebook-state.ts';
+import type { Outcome } from '../../core/status/outcome.ts';
 import type { NamedUsage } from '../../live/api/gpu-usage.ts';
 
 /**
@@ -28,7 +30,7 @@ export interface View {
   readonly waiting: readonly CellView[];
   /** cells of the notebook that the user has selected, newest first */
   readonly cells: readonly CellView[];
-  /** the latest 300 events for the activity log up to the shown moment, newest first */
+  /** the latest events for the activity log up to the shown moment, newest first */
   readonly happenings: readonly Happening[];
 }
 
@@ -66,8 +68,9 @@ export interface NotebookView {
   readonly isKnown: boolean;
   readonly path: string;
   readonly user: string;
-  /** `asleep`: the kernel has no processes; `starting`: too few of its replicas are ready */
-  readonly state: 'running' | 'waiting' | 'starting' | 'idle' | 'asleep';
+  readonly state: NotebookState;
+  /** set if the notebook was opened before the gateway's last start */
+  readonly isAdopted?: boolean | undefined;
   readonly gpus: number;
   readonly replicas: readonly ReplicaView[];
   /** host of the notebook's running or latest cell; '' before the first cell */
@@ -95,8 +98,10 @@ export interface CellView {
   /** id of the notebook that the cell belongs to */
   readonly notebook: string;
   readonly cell: number;
-  /** true if the cell started, but was paused to give its GPUs to another cell */
-  readonly isSuspended?: true;
+  /** present until the cell has ended */
+  readonly state?: NotebookState | undefined;
+  /** present once the cell has ended */
+  readonly outcome?: Outcome | undefined;
   readonly status: 'waiting' | 'running' | 'completed' | 'aborted' | 'rejected';
   /** code that says why the cell waited or started at once; `reasonText` turns it into words */
   readonly reason: string;
@@ -130,7 +135,7 @@ export interface RefusalView {
 
 /** An event of the activity log. Fields that do not apply are '' or -1. */
 export interface Happening {
-  /** the event's sequence number, which is its key when the activity log is rendered */
+  /** the event's sequence number in its journal file */
   readonly number: number;
   readonly at: number;
   readonly kind: HappeningKind;
@@ -144,6 +149,8 @@ export interface Happening {
   readonly gpus: number;
   /** extra information that depends on `kind`, such as a wait's reason code; see HappeningKind */
   readonly detail: string;
+  /** set for a `reply` */
+  readonly outcome?: Outcome | undefined;
 }
 
 /** The types of events in the dashboard's activity log. */
@@ -154,13 +161,22 @@ export type HappeningKind =
   /** the gateway has not heard from a host for a short time, but does not yet count it as lost */
   | 'host-suspect'
   | 'opened'
+  /** a notebook was shut down, and its process still saves the variables */
+  | 'closing'
   | 'closed'
+  | 'hibernated'
+  /** a kernel has left a host, or has returned from the store; `detail` names the hosts */
+  | 'moved'
+  | 'restored'
+  /** a cell that the scheduler has started waits on its host, and then begins */
+  | 'held'
+  | 'begun'
   /** a cell begins to wait; `detail` is the reason code */
   | 'wait'
   /** a replica of the notebook's kernel moves to `host`, so that a cell can run there */
   | 'migrate'
   | 'start'
-  /** a cell has ended; `detail` is `completed`, `aborted` or `rejected` */
+  /** a cell or job has ended */
   | 'reply'
   | 'replica-lost'
   /** an idle process has moved its GPU state to host memory, or back */

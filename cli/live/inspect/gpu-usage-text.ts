@@ -1,22 +1,22 @@
 import { usedMb } from '../../../core/gpus/usage.ts';
 import {
+  holderText,
   type NamedGpu,
   type NamedHolder,
   type NamedUsage,
   parkedText,
   queueText,
-  stateText,
   whatText,
 } from '../../../live/api/gpu-usage.ts';
 import { gbText } from '../../../live/wire/gpu-memory.ts';
 import { textTable } from '../../../traces/files/text-table.ts';
 
 /** The table of who is on each GPU, who is parked and who waits; '' without GPUs. */
-export function gpuUsageText({ gpus, parked, waiting }: NamedUsage): string {
+export function gpuUsageText({ gpus, parked, waiting, heldUp = [] }: NamedUsage): string {
   const rows = [
     ...gpus.flatMap((gpu) => {
       const empty = ['', '', '', gpu.isExcluded ? 'out of use' : 'free'];
-      const holders = gpu.holders.map((each) => rowOf(each, stateText(each)));
+      const holders = gpu.holders.map((each) => rowOf(each, holderText(each)));
       if (holders.length === 0 || gpu.isExcluded) holders.unshift(empty);
       return group(`${gpu.host}:${gpu.gpu}`, usedText(gpu), holders);
     }),
@@ -25,11 +25,10 @@ export function gpuUsageText({ gpus, parked, waiting }: NamedUsage): string {
       '',
       parked.map((each) => rowOf(each, parkedText(each))),
     ),
-    ...group(
-      'waiting',
-      '',
-      waiting.map((each, place) => rowOf(each, queueText(each, place))),
-    ),
+    ...group('waiting', '', [
+      ...waiting.map((each, place) => rowOf(each, queueText(each, place))),
+      ...heldUp.map((each) => rowOf(each, holderText(each))),
+    ]),
   ];
   if (rows.length === 0) return '';
   return textTable(['GPU', 'used', 'who', 'what', 'memory', 'state'], rows, { right: [1, 4] });

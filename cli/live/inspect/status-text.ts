@@ -1,4 +1,6 @@
 import { formatDuration } from '../../../core/config/duration.ts';
+import { isHeldUp } from '../../../core/status/notebook-state.ts';
+import { STATE_WORDS, stateText, totalsOf } from '../../../core/status/words.ts';
 import { counted } from '../../../core/text.ts';
 import type {
   HostStatus,
@@ -27,7 +29,10 @@ export function statusText(status: SystemStatus, showsRaft = false): string {
     ...(status.problems ?? []),
   ])
     parts.push(`${what} ${advice}\n`);
-  parts.push(kernels.length === 0 ? 'no kernels\n' : kernelsText(kernels));
+  const rows = [...kernels, ...(status.closing ?? [])];
+  const totals = totalsOf(status.states ?? {}).map(({ count, word }) => `${count} ${word}`);
+  if (totals.length > 0) parts.push(`${totals.join(', ')}\n`);
+  parts.push(rows.length === 0 ? 'no kernels\n' : kernelsText(rows));
   if (status.waitingJobs) parts.push(`waiting jobs: ${status.waitingJobs}; nbos jobs says why\n`);
   const replicas = kernels.flatMap(replicaRows);
   if (showsRaft && replicas.length > 0)
@@ -106,7 +111,7 @@ export function kernelsText(kernels: readonly KernelStatus[]): string {
     kernel.id.slice(0, SHORT_ID),
     plainPath(kernel.path) || kernel.spec,
     kernel.user,
-    kernel.slept ? `${kernel.state} (${kernel.slept.cause})` : kernel.state,
+    stateColumn(kernel),
     placesOf(kernel),
     `${shortNumber(kernel.stateBytes / BYTES_PER_MB)} MB`,
     kernel.savedMs === 0 ? '-' : formatDuration(kernel.savedMs),
@@ -129,6 +134,12 @@ export function kernelsText(kernels: readonly KernelStatus[]): string {
   return textTable(header, rows, { right: [5, 6] });
 }
 
+function stateColumn({ notebookState, state, slept }: KernelStatus): string {
+  // A gateway of an earlier version sends only `state`.
+  const text = notebookState === undefined ? state : stateText(notebookState);
+  return slept && notebookState?.is !== 'saving' ? `${text} (${slept.cause})` : text;
+}
+
 /** The `store` column: whether the kernel's state would survive the loss of all its hosts. */
 function storeText({ store, state, replicas, saving }: KernelStatus): string {
   if (state === 'asleep' && replicas.length === 0) return 'only there';
@@ -144,12 +155,12 @@ function placesOf({ replicas, executor }: KernelStatus): string {
   return replicas.map(({ id, host }) => (id === executor ? `${host}*` : host)).join(' ');
 }
 
-function queueText({ queue, replicas }: KernelStatus): string {
+function queueText({ queue, replicas, notebookState }: KernelStatus): string {
   const running = queue.filter(({ state }) => state === 'running').length;
   const waiting = queue.filter(({ state }) => state === 'waiting');
   const parts: string[] = [];
-  const isSuspended = queue.some(({ state, reason }) => state === 'running' && reason !== '');
-  if (running > 0) parts.push(`${running} ${isSuspended ? 'suspended' : 'running'}`);
+  const isHeld = notebookState !== undefined && isHeldUp(notebookState);
+  if (running > 0) parts.push(`${running} ${STATE_WORDS[isHeld ? notebookState.is : 'running']}`);
   if (waiting.length > 0) {
     const { reason, brief = `waiting: ${reason}`, sinceMs } = waiting[0]!;
     const why = `${brief.replace(/\.$/, '')}, ${formatDuration(sinceMs)}`;

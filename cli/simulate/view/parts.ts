@@ -76,7 +76,7 @@ export async function recordedParts(folder: string, run: string): Promise<string
  */
 function writeRecord(folder: string, history: History, why: string): string {
   const note = fromRecordText(why, history);
-  const { policy, config, epochMs, missing } = history;
+  const { policy, config, epochMs, missing, isSimulated } = history;
   let cells = [...history.cells];
   const ends = Float64Array.from(cells, ({ endedAt }) => endedAt).sort();
   const cuts = ends.filter((at, index) => at > history.fromMs && (index + 1) % PART_CELLS === 0);
@@ -93,6 +93,7 @@ function writeRecord(folder: string, history: History, why: string): string {
       config,
       epochMs,
       missing,
+      isSimulated,
       fromMs,
       untilMs,
       hosts: history.hosts.filter(({ requestedAt, endAt }) => isIn(requestedAt, endAt)),

@@ -94,7 +94,10 @@ export class Decider {
     const start = table.log.running?.start;
     if (start?.executor !== group.member || start === this.#abandoned) return;
     this.#abandoned = start;
-    const message = `The kernel's host was restarted while this ${workOf(table.log.meta)} ran. ${table.survivors()}`;
+    const message =
+      workOf(table.log.meta) === 'job'
+        ? 'the server was restarted while this job ran'
+        : `The kernel's host was restarted while this cell ran. ${table.survivors()}`;
     void this.#abort(start, 'executor-died', message);
   }
 

@@ -887,6 +887,7 @@ export class KernelReplica implements Replica, GroupMachine {
     | 'exhaustedCell'
     | 'lateGpus'
     | 'awaitedMb'
+    | 'awaitsRoom'
     | 'isSuspended'
     | 'suspendedMs'
     | 'suspensionMs'
@@ -902,6 +903,7 @@ export class KernelReplica implements Replica, GroupMachine {
       ...((start.claim || this.#options.devices.isShared()) && { hasClaim: true }),
       ...(this.#supervisor.sharedRun?.isExhausted && { exhaustedCell: start.cell }),
       ...(awaitedMb > 0 && { awaitedMb }),
+      ...(this.#supervisor.awaitsRoom && { awaitsRoom: true }),
       ...(lateGpus && phase.is !== 'over' && { lateGpus }),
       ...(isSuspended && { isSuspended, suspensionMs: Math.round(now - suspendedAt) }),
       suspendedMs: Math.round(suspendedMs + now - suspendedAt),

@@ -383,6 +383,7 @@ export class Replicas {
         hasClaim,
         exhaustedCell,
         awaitedMb,
+        position.awaitsRoom,
         wantsGpu,
         mayRunCallback,
       ];

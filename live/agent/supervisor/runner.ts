@@ -157,6 +157,11 @@ export class Supervisor {
     return (task && SLOW_TASKS[task.to]) ?? forRoom;
   }
 
+  /** Whether a failed GPU allocation waits for the answer of `makeRoom`. */
+  get awaitsRoom(): boolean {
+    return this.#allocations > 0;
+  }
+
   /** Resolves true if a failed GPU allocation should be tried again. */
   async makeRoom(request: RoomRequest): Promise<boolean> {
     const { devices, now } = this.#deps;

@@ -212,7 +212,7 @@ function kernelAdminRoutes({ admin, service, limits }: AdminParts): Route[] {
         await admin.sleep(
           kernel,
           await readJson(context, SLEEP, limits.bodyBytes),
-          context.get('user').id,
+          context.get('user'),
         );
         return context.body(null, 204);
       },

@@ -120,6 +120,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
             own(context),
             final !== undefined,
             successor.slice(0, SUCCESSOR_CHARS),
+            context.get('user'),
           );
         else
           await service.leave(
@@ -145,7 +146,8 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       method: 'POST',
       path: '/api/kernels/:id/interrupt',
       handle: async (context) => {
-        await service.interrupt(own(context), context.req.query('may_shut_down') !== undefined);
+        const mayShutDown = context.req.query('may_shut_down') !== undefined;
+        await service.interrupt(own(context), mayShutDown, context.get('user'));
         return context.body(null, 204);
       },
     },
@@ -153,7 +155,11 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       method: 'POST',
       path: '/nbos/kernels/:id/cells/:message/interrupt',
       handle: (context) => {
-        service.interruptCell(own(context), context.req.param('message') ?? '');
+        service.interruptCell(
+          own(context),
+          context.req.param('message') ?? '',
+          context.get('user'),
+        );
         return context.body(null, 204);
       },
     },
@@ -161,7 +167,7 @@ export function kernelRoutes({ service, workspace, limits, takesWork }: KernelPa
       method: 'POST',
       path: '/api/kernels/:id/restart',
       handle: async (context) => {
-        const restarting = service.restart(own(context));
+        const restarting = service.restart(own(context), context.get('user'));
         const { createMs } = limits;
         // The restart outlives this request, so on timeout return the kernel's current state.
         const pending = () =>

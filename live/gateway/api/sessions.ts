@@ -192,7 +192,7 @@ export function sessionRoutes(parts: KernelParts): Route[] {
         const next = await otherKernel(parts, context, wanted.kernel, changed, kernel);
         await sessions.store(next.id, changed, context.get('user'));
         if (next.id !== kernel.id && service.get(kernel.id, ownerOf(context)) !== undefined)
-          await service.remove(kernel.id);
+          await service.remove(kernel.id, false, '', context.get('user'));
         const now = { fields: changed, kernel: service.get(next.id, EVERYONE) ?? next };
         await sessions.supersede(ownerOf(context), now);
         return context.json(sessionModel(now));

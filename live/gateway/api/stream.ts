@@ -9,7 +9,8 @@ import { policyRoute } from './policy.ts';
 const POSITION = /^(\d+(?:-\d+)?):(\d{1,15})$/;
 const PART = /^\d+(?:-\d+)?$/;
 const START = '{"t":"start"';
-const NAMED = '\n{"t":"session"';
+/** The lines that only their user and administrators may read. */
+const PERSONAL = /^\{"t":"(session|kernel|outcome)"/m;
 
 /**
  * Serves the journal of scheduler events to dashboards: new lines as server-sent events, and
@@ -119,7 +120,7 @@ export class Streams {
   #frameOf(piece: Piece, user: User): Uint8Array {
     if (this.#frame?.piece !== piece) {
       const lines = piece.lines.toString();
-      const isForAll = !`\n${lines}`.includes(NAMED) && !lines.startsWith(START);
+      const isForAll = !PERSONAL.test(lines) && !lines.startsWith(START);
       this.#frame = { piece, isForAll, text: eventOf(lines, piece.next) };
     }
     if (user.admin || this.#frame.isForAll) return this.#frame.text;
@@ -158,13 +159,13 @@ function eventOf(lines: string, { part, offset }: Position): Uint8Array {
 }
 
 /**
- * Filters journal lines for a user who is not an administrator: removes the lines that name other
+ * Filters journal lines for a user who is not an administrator: removes the lines about other
  * users' kernels, and the directory in the policy file's path.
  */
 function visible(lines: string, user: User): string {
   if (user.admin) return lines;
   const all = lines.split('\n').filter((line) => {
-    if (!line.startsWith(NAMED.slice(1))) return true;
+    if (!PERSONAL.test(line)) return true;
     return (JSON.parse(line) as JournalSession).user === user.id;
   });
   const [first = ''] = all;

@@ -46,6 +46,11 @@ export function usageRoutes(parts: {
     },
     {
       method: 'GET',
+      path: '/nbos/interventions',
+      handle: (context) => context.json(admin.interventions(context.get('user'))),
+    },
+    {
+      method: 'GET',
       path: '/nbos/closed',
       handle: (context) => context.json(admin.closedNotebooks(context.get('user'))),
     },

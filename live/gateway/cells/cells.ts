@@ -2,6 +2,7 @@ import type { Abort, Execute, Reply } from '../../../core/effects.ts';
 import { REASONS } from '../../../core/reasons.ts';
 import { devicesIn } from '../../../core/state/gpu.ts';
 import { hasRoomToAdopt } from '../../../core/state/room-to-adopt.ts';
+import type { Outcome } from '../../../core/status/outcome.ts';
 import { inBackground } from '../../async/background.ts';
 import { streamNote } from '../../jupyter/notes.ts';
 import type { StartEntry } from '../../log/entries.ts';
@@ -39,6 +40,7 @@ import type { Proposals } from './proposals.ts';
 import { remember, sendReply } from './replies.ts';
 import type { SavedFirst } from './saved-first.ts';
 import { SharingTerms } from './sharing-terms.ts';
+import { cellOutcome } from './states.ts';
 import { abortOf, type CellEffect, type CellEvent, INTERRUPTED, step } from './step.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
 import type { WaitNotices } from './wait-notices.ts';
@@ -57,6 +59,8 @@ export interface CellsOptions
   prompts: Prompts;
   savedFirst: SavedFirst;
   allowance: Allowance;
+  /** Called with the outcome of each cell of a notebook. */
+  onEnded: (session: number, cell: number, outcome: Outcome) => void;
   /** for testing: run each cell on a different replica than the previous cell */
   moveEveryCell: () => boolean;
   lendVariables(to: LiveKernel, executor: Member, cell: number, notebook: string): Promise<void>;
@@ -187,7 +191,7 @@ export class Cells {
     const host = hosts.get(kernel.members.get(start.executor)?.host ?? '');
     const waits = cell !== undefined && !couldContinueElsewhere(hosts, kernel, cell, host);
     const patience = waits ? ENDLESS_GRACE : gracePeriodOf(limits.patienceLeastMs);
-    if (cell !== undefined) cell.patience = patience;
+    if (cell !== undefined) Object.assign(cell, { patience, isPreparing: true });
     const losses = cell && lossesToStart(kernel, cell);
     const claim =
       cell && claimForHost(loop.core.state, executionOf(loop, cell), this.#options.table);
@@ -243,6 +247,7 @@ export class Cells {
     if (note !== '')
       delivery.broadcast(kernel, streamNote('gpu', note, headerOf(cell), kernel.id), cell.cell);
     remember(kernel, cell);
+    if (!kernel.isJob) this.#options.onEnded(kernel.session, cell.cell, cellOutcome(cell)!);
     noteAnswered(kernel, cell);
     kernel.audience.replay.decided(cell.cell);
     if (kernel.running === undefined) kernel.routing.closePrompt();

@@ -8,6 +8,7 @@ import { MAY_BE_COMMAND } from '../../log/history-command.ts';
 import { stopsLatecomer } from '../../log/queue-stop.ts';
 import { isReturn } from '../../wire/gpu-return.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import type { Interventions } from '../delivery/interventions.ts';
 import { missedNotes } from '../delivery/reattach.ts';
 import { type Cell, headerOf, newCell } from '../kernels/cell.ts';
 import type { Hints } from '../kernels/hints.ts';
@@ -16,6 +17,7 @@ import { cellKey } from '../kernels/line.ts';
 import {
   hintsOf,
   isCounted,
+  isInteractive,
   isPlainCell,
   needOf,
   needOfGpus,
@@ -35,6 +37,7 @@ import { answerAgain } from './replies.ts';
 export interface IntakeOptions extends Uses<'table' | 'limits' | 'isDraining' | 'notifyLifecycle'> {
   cells: Cells;
   delivery: Delivery;
+  interventions: Interventions;
   allowance: Allowance;
   refusals: Refusals;
 }
@@ -152,10 +155,14 @@ export class Intake {
     const all = choice === undefined || allowance.isPerCell ? [...notes] : [...notes, FIXED];
     if (background && !allowance.takesTurns) all.push(NEEDS_FAIR_SHARE);
     const missed = missedNotes(kernel, cell);
-    if (all.length + missed.length === 0) return;
+    const isOwners = cell.link?.client.user.id === kernel.meta.userId;
+    const isRead = isOwners && isCounted(cell.submit) && isInteractive(cell.submit);
+    const intervened = isRead ? this.#options.interventions.takeNotes(kernel) : [];
+    if (all.length + missed.length + intervened.length === 0) return;
     delivery.status(kernel, 'busy', headerOf(cell), cell.cell);
     const say = (kind: NoteKind, texts: readonly string[]): void =>
       delivery.broadcast(kernel, streamNote(kind, texts, headerOf(cell), kernel.id), cell.cell);
+    if (intervened.length > 0) say('administrator', intervened);
     if (all.length > 0) say('gpu', all);
     if (missed.length > 0) say('output', missed);
   }

@@ -1,6 +1,8 @@
 import { formatDuration } from '../../../core/config/duration.ts';
 import { type Execution, isLeasedLate, stoodStillMs } from '../../../core/state/execution.ts';
-import { FREE_GPU_ADVICE } from '../../../core/wait-text.ts';
+import { scheduledCell } from '../../../core/status/notebook-state.ts';
+import { AWAITED_WORDS, STATE_WORDS } from '../../../core/status/words.ts';
+import { FREE_GPU_ADVICE, type Reader } from '../../../core/wait-text.ts';
 import { workOf } from '../../api/job-types.ts';
 import { readField } from '../../jupyter/fields.ts';
 import { displayNote, type Note } from '../../jupyter/notes.ts';
@@ -57,7 +59,7 @@ export class SuspensionNotices {
   }
 
   /** Why a suspended cell waits, in sentences. Empty for any other cell. */
-  linesOf(cell: Cell): string[] {
+  linesOf(cell: Cell, reader: Reader = 'owner'): string[] {
     const { loop, table, hosts } = this.#options;
     const execution = executionOf(loop, cell);
     const turn = execution?.turn;
@@ -66,10 +68,12 @@ export class SuspensionNotices {
     const report = execution.state === 'suspended' ? loop.core.whyWaits(execution) : undefined;
     const isForCells = report?.cause === 'running-cells' || report?.cause === 'waiting-cell';
     const holders = isForCells ? ' that other cells hold' : '';
-    let since = `suspended for ${secondsIn(ms)} so far.`;
-    if (isForMemory(execution)) since = `waiting ${secondsIn(ms)} so far for GPU memory${holders}.`;
-    else if (isLeasedLate(execution))
-      since = `this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`;
+    const { pause } = scheduledCell(execution);
+    const since = {
+      'other-work': `${STATE_WORDS.suspended} for ${secondsIn(ms)} so far.`,
+      memory: `${STATE_WORDS.waiting} ${secondsIn(ms)} so far for ${AWAITED_WORDS.memory}${holders}.`,
+      gpus: `this cell has called CUDA, and has waited ${secondsIn(ms)} for its GPUs.`,
+    }[pause!];
     if (execution.state === 'running')
       return [
         since,
@@ -78,14 +82,9 @@ export class SuspensionNotices {
     if (turn.interrupt.startsWith('waits')) return [since, 'It stops once it has its GPUs back.'];
     if (report === undefined) return [since, 'It is giving way to another notebook.'];
     const kernel = table.bySession(execution.session)!;
-    const why = waitReason(report, kernel, hosts);
-    return [since, why, this.#aboutFreeGpu(kernel, execution)].filter(Boolean);
-  }
-
-  /** Whether the cell stands still because one of its allocations waits for GPU memory. */
-  waitsForMemory(cell: Cell | undefined): boolean {
-    const execution = cell && executionOf(this.#options.loop, cell);
-    return execution?.turn?.pause !== undefined && isForMemory(execution);
+    const why = waitReason(report, kernel, hosts, reader);
+    const advice = reader === 'owner' ? this.#aboutFreeGpu(kernel, execution) : '';
+    return [since, why, advice].filter(Boolean);
   }
 
   #aboutFreeGpu({ holds, session }: LiveKernel, execution: Execution): string {
@@ -211,8 +210,8 @@ function suspendedSince({ beforeAdoption }: Cell, { turn }: Execution): number {
   return turn!.pause!.since - (isFirst ? (beforeAdoption?.suspensionMs ?? 0) : 0);
 }
 
-function isForMemory({ turn, reason }: Execution): boolean {
-  return turn?.awaitedMb !== undefined || reason === 'waited-for-memory';
+function isForMemory(execution: Execution): boolean {
+  return scheduledCell(execution).pause === 'memory';
 }
 
 function resumedText(kernel: LiveKernel, cell: Cell, execution: Execution, now: number): string {

@@ -1,7 +1,9 @@
 import { isApart } from '../../../core/hosts/admission.ts';
 import type { Core } from '../../../core/scheduler.ts';
 import { gpuTypeText, isOfGpuType } from '../../../core/state/gpu-types.ts';
+import { STATE_WORDS } from '../../../core/status/words.ts';
 import { gpusText } from '../../../core/text.ts';
+import type { Reader } from '../../../core/wait-text.ts';
 import { HOST_SHORTAGE_HINT } from '../../api/host-shortage.ts';
 import { workOf } from '../../api/job-types.ts';
 import { displayNote, streamNote, type WaitKind } from '../../jupyter/notes.ts';
@@ -21,6 +23,7 @@ import { lossesAfter } from './loss-stop.ts';
 import { waitReason } from './wait-reason.ts';
 
 const POLL_MS = 500;
+const WAITING = `${STATE_WORDS.waiting} `;
 const SLOW_START = 'On a busy server, that can take some minutes.';
 const WAITS_FOR_PIN = 'It cannot use other GPUs, because its process must stay: ';
 const RELEASES_PIN =
@@ -47,7 +50,7 @@ function backText(kernel: LiveKernel): string {
 }
 
 function because(why: string, hint?: string): Wait {
-  return { lead: 'waiting: ', why, hint };
+  return { lead: `${STATE_WORDS.waiting}: `, why, hint };
 }
 
 /**
@@ -148,9 +151,13 @@ export class WaitNotices {
     return life.awaited !== undefined || (life.absent !== undefined && isSilent);
   }
 
+  /** The note under a running cell whose host is out of reach. */
+  cutOffText(kernel: LiveKernel): string {
+    return `this ${workOf(kernel.meta)} may be paused, because a host is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
+  }
+
   #sayCutOff(kernel: LiveKernel, cell: Cell): void {
-    const text =
-      `this ${workOf(kernel.meta)} may be paused, because a host is out of reach.\n${awayNotice(kernel, this.#hosts) || this.#hostNotices.outage(kernel)}`.trim();
+    const text = this.cutOffText(kernel);
     if (!isInteractive(cell.submit) || this.#said.get(cell)?.text === text) return;
     this.#send(kernel, cell, text, 'cut-off');
   }
@@ -245,39 +252,39 @@ export class WaitNotices {
   }
 
   /** Why the kernel's first waiting cell waits, as text for the user. */
-  reasonOf(kernel: LiveKernel): string {
-    return [this.#headOf(kernel), ...this.#outlookOf(kernel)].join(' ');
+  reasonOf(kernel: LiveKernel, reader: Reader = 'owner'): string {
+    return [this.#headOf(kernel, reader), ...this.#outlookOf(kernel, reader)].join(' ');
   }
 
   /** The same in the forms that `KernelStatus` has, so that no client takes the text apart. */
-  textsOf(kernel: LiveKernel): Record<'reason' | 'why' | 'brief' | 'more', string> {
-    const { lead, why, hint } = this.#waitOf(kernel);
-    const more = [...(hint ? [hint] : []), ...this.#outlookOf(kernel)];
+  textsOf(kernel: LiveKernel, reader: Reader): Record<'reason' | 'why' | 'brief' | 'more', string> {
+    const { lead, why, hint } = this.#waitOf(kernel, reader);
+    const more = [...(hint ? [hint] : []), ...this.#outlookOf(kernel, reader)];
     return {
-      reason: this.reasonOf(kernel),
+      reason: this.reasonOf(kernel, reader),
       why: [why, ...more].join(' '),
-      brief: `${lead || 'waiting: '}${why}`,
+      brief: `${lead || `${STATE_WORDS.waiting}: `}${why}`,
       more: more.join(' '),
     };
   }
 
-  #outlookOf(kernel: LiveKernel): string[] {
+  #outlookOf(kernel: LiveKernel, reader: Reader): string[] {
     const { state } = this.#core;
     const execution = state.executions.slots[state.sessions[kernel.session]?.active ?? -1];
     if (execution?.state !== 'gpu-wait') return [];
     return [
-      waitReason(this.#core.whyWaits(execution), kernel, this.#hosts),
+      waitReason(this.#core.whyWaits(execution), kernel, this.#hosts, reader),
       this.#hostNotices.renting(),
       ...unfitNotices(this.#hosts.all()),
     ].filter(Boolean);
   }
 
-  #headOf(kernel: LiveKernel): string {
-    const { lead, why, hint } = this.#waitOf(kernel);
+  #headOf(kernel: LiveKernel, reader: Reader): string {
+    const { lead, why, hint } = this.#waitOf(kernel, reader);
     return `${lead}${why}${hint ? ` ${hint}` : ''}`;
   }
 
-  #waitOf(kernel: LiveKernel): Wait {
+  #waitOf(kernel: LiveKernel, reader: Reader): Wait {
     const { state } = this.#core;
     const session = state.sessions[kernel.session];
     const execution = session === undefined ? undefined : state.executions.slots[session.active];
@@ -315,12 +322,14 @@ export class WaitNotices {
     }
     if (execution?.state === 'quota-wait') {
       const max = gpusText(session!.quota!.gpuMillis / 1000);
+      const [owner, their] =
+        reader === 'owner' ? ['your', 'your'] : [`${kernel.meta.userId}'s`, 'their'];
       return because(
-        `your cells may hold ${max} at once, and those of your other notebooks came first.`,
+        `${owner} cells may hold ${max} at once, and those of ${their} other notebooks came first.`,
       );
     }
     if (!kernel.life.everReady && kernel.line.count === 0 && !kernel.isJob && !kernel.isPerCell)
-      return { lead: 'waiting ', why: 'for the kernel to start.', hint: SLOW_START };
+      return { lead: WAITING, why: 'for the kernel to start.', hint: SLOW_START };
     const loading = loadingOf(kernel);
     if (loading !== '' && execution?.state !== 'gpu-wait') return because(`${loading}.`);
     if (kernel.notices.hasSlept && kernel.front() === undefined)
@@ -351,7 +360,7 @@ export class WaitNotices {
         position++;
       }
       return {
-        lead: 'waiting ',
+        lead: WAITING,
         why: `for ${gpusText(execution.need.gpuMillis / 1000)}${kind}, number ${position} in line.`,
         hint: pin ?? trouble,
       };
@@ -363,8 +372,10 @@ export class WaitNotices {
         hint: replicaTrouble(kernel),
       };
     if (execution?.state === 'kernel-wait')
-      return { lead: 'waiting ', why: 'for the kernel to start.' };
-    return { lead: 'waiting ', why: 'for the kernel.' };
+      return { lead: WAITING, why: 'for the kernel to start.' };
+    if (execution?.state === 'running' && execution.need.gpuMillis > 0)
+      return because('it has been given its GPU, and its host is getting that ready.');
+    return { lead: WAITING, why: 'for the kernel.' };
   }
 }
 

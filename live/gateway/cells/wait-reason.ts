@@ -1,5 +1,5 @@
 import type { WaitReport } from '../../../core/state/plan.ts';
-import { waitText } from '../../../core/wait-text.ts';
+import { type Reader, waitText } from '../../../core/wait-text.ts';
 import { gbText } from '../../wire/gpu-memory.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -7,7 +7,12 @@ import type { LiveKernel } from '../kernels/kernel.ts';
 /**
  * Explains a cell's wait in words: the scheduler's reason, plus details from the kernel's hosts.
  */
-export function waitReason(report: WaitReport, { members }: LiveKernel, hosts: Hosts): string {
+export function waitReason(
+  report: WaitReport,
+  { members }: LiveKernel,
+  hosts: Hosts,
+  reader: Reader,
+): string {
   const { cause, shortage } = report;
   // Report a driver failure first. No process can give way without the driver, so the scheduler's
   // reason would only be a symptom.
@@ -19,5 +24,5 @@ export function waitReason(report: WaitReport, { members }: LiveKernel, hosts: H
   const use = shortage && hosts.byNumber(shortage.host)?.gpuReport?.gpus[shortage.gpu];
   const detail =
     cause === 'unshareable' && use?.whyWhole ? ` It is lent whole, because ${use.whyWhole}.` : '';
-  return waitText(report, gbText) + detail;
+  return waitText(report, gbText, reader) + detail;
 }

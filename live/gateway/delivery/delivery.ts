@@ -2,7 +2,7 @@ import type { Logger } from 'pino';
 import type { NbosError } from '../../../core/errors.ts';
 import { readField } from '../../jupyter/fields.ts';
 import type { Channel, JupyterMessage } from '../../jupyter/message.ts';
-import { streamNote } from '../../jupyter/notes.ts';
+import { noteKindOf, streamNote } from '../../jupyter/notes.ts';
 import type { KernelReport } from '../../wire/messages.ts';
 import { type Cell, headerOf } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -34,6 +34,7 @@ export interface NumberedOutput {
   seq: number;
   after: number;
   cell: number;
+  attempt: number;
 }
 
 interface Waiter {
@@ -117,13 +118,20 @@ export class Delivery {
     this.#wake(kernel, member);
   }
 
-  #show(kernel: LiveKernel, message: JupyterMessage, { member, seq, cell }: NumberedOutput): void {
+  #show(
+    kernel: LiveKernel,
+    message: JupyterMessage,
+    { member, seq, cell, attempt }: NumberedOutput,
+  ): void {
+    const started = kernel.cells.get(cell);
+    // The agent sends notes while it prepares a cell. Any other message comes from the cell's code.
+    if (started?.isPreparing && started.attempt === attempt && noteKindOf(message) === undefined)
+      started.isPreparing = false;
     const isKnown = seq <= (kernel.audience.seenBefore.get(member) ?? -1);
     const type = readField(message.header, 'msg_type');
     if (type === 'execute_input') {
-      const known = kernel.cells.get(cell);
-      if (known?.inputShown === true) return;
-      if (known !== undefined) known.inputShown = true;
+      if (started?.inputShown === true) return;
+      if (started !== undefined) started.inputShown = true;
     }
     if (type === 'nbos_notebook') {
       if (!isKnown) this.#options.onStatusAsked(kernel, message);

@@ -1,4 +1,5 @@
 import { clusterUsage, sumMb } from '../../../core/gpus/usage.ts';
+import type { NotebookState } from '../../../core/status/notebook-state.ts';
 import {
   type NamedGpu,
   type NamedHolder,
@@ -6,6 +7,7 @@ import {
   namedUsage,
 } from '../../api/gpu-usage.ts';
 import type { GpuReport } from '../../wire/gpu-memory.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Uses } from '../shared.ts';
 import type { User } from '../users/people.ts';
 import type { Hosts } from './hosts.ts';
@@ -14,16 +16,22 @@ import type { Hosts } from './hosts.ts';
 export function liveUsage(
   { loop, table, hosts }: Uses<'loop' | 'table'> & { hosts: Hosts },
   viewer: User,
+  states: ReadonlyMap<LiveKernel, NotebookState> = new Map(),
 ): NamedUsage {
-  const usage = namedUsage(clusterUsage(loop.core.state, loop.now()), {
-    host: (number) => hosts.byNumber(number)?.id ?? `host ${number}`,
-    session: (session) => {
-      const kernel = table.bySession(session);
-      if (kernel === undefined || !(viewer.admin || kernel.meta.userId === viewer.id))
-        return undefined;
-      return { kernel: kernel.id, user: kernel.meta.userId, name: kernel.meta.path };
+  const bySession = new Map(Array.from(states, ([{ session }, state]) => [session, state]));
+  const usage = namedUsage(
+    clusterUsage(loop.core.state, loop.now()),
+    {
+      host: (number) => hosts.byNumber(number)?.id ?? `host ${number}`,
+      session: (session) => {
+        const kernel = table.bySession(session);
+        if (kernel === undefined || !(viewer.admin || kernel.meta.userId === viewer.id))
+          return undefined;
+        return { kernel: kernel.id, user: kernel.meta.userId, name: kernel.meta.path };
+      },
     },
-  });
+    bySession,
+  );
   const gpus = usage.gpus.map((gpu) => withReport(gpu, hosts.get(gpu.host)?.gpuReport, viewer));
   return { ...usage, gpus };
 }

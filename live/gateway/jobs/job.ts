@@ -1,6 +1,9 @@
 import { basename } from 'node:path';
 import type { Logger } from 'pino';
 import { NbosError } from '../../../core/errors.ts';
+import { WHOLE_JOB } from '../../../core/record/journal.ts';
+import { outcomeOf as outcomeOfEnding } from '../../../core/status/outcome.ts';
+import { interventionText } from '../../api/interventions.ts';
 import { jobKernelName } from '../../api/job-name.ts';
 import { JOB_SESSION, type JobInput, type JobOutput, type JobStatus } from '../../api/job-types.ts';
 import { inBackground } from '../../async/background.ts';
@@ -90,6 +93,8 @@ export class Job {
   #knowsOfRenting = false;
   /** the store's number for the latest change of the record */
   #change = 0;
+  /** the scheduler's number for the job's latest kernel */
+  #session: number | undefined;
 
   constructor(record: JobRecord, output: JobLog, parts: JobParts) {
     this.machine = stateOf(record);
@@ -114,14 +119,19 @@ export class Job {
   }
 
   get state(): JobStatus['state'] {
-    const { end, cancelledAt, timedOutAt, startedAt } = this.record;
-    if (this.isOver && cancelledAt !== undefined) return 'cancelled';
-    if (this.isOver) return end!.exitCode === 0 && !timedOutAt ? 'succeeded' : 'failed';
+    const { startedAt } = this.record;
+    if (this.isOver) return this.#finalState;
     if (startedAt === undefined || this.machine.phase.is === 'beginning') return 'waiting';
     if (this.#isOnlyInBackup) return 'waiting';
     return isSuspended(this.#parts.controlPlane.loop, this.#kernel?.running)
       ? 'suspended'
       : 'running';
+  }
+
+  get #finalState(): 'cancelled' | 'succeeded' | 'failed' {
+    const { end, cancelledAt, timedOutAt } = this.record;
+    if (cancelledAt !== undefined) return 'cancelled';
+    return end!.exitCode === 0 && !timedOutAt ? 'succeeded' : 'failed';
   }
 
   /** True while only a restored backup says that the job runs. It may have ended long ago. */
@@ -223,8 +233,20 @@ export class Job {
     // A gateway that is shutting down leaves its jobs to the next gateway.
     if (this.#kernel?.life.isHandedOver) return;
     const { phase, wait } = this.machine;
-    const given = { now: Date.now(), killMs: controlPlane.limits.jobKillMs, newKernelId };
+    this.#session = this.#kernel?.session ?? this.#session;
+    const intervened = (): string | undefined => {
+      const intervention = controlPlane.interventions.latestOnJob(this.record.id);
+      return intervention && interventionText(intervention, 'this job');
+    };
+    const given = {
+      now: Date.now(),
+      killMs: controlPlane.limits.jobKillMs,
+      newKernelId,
+      intervened,
+    };
+    const hadEnded = this.record.end !== undefined;
     for (const effect of step(this.machine, event, given)) this.#perform(effect);
+    if (!hadEnded) this.#recordOutcome();
     if (this.machine.wait?.cause === 'host-silent' && wait?.cause !== 'host-silent')
       this.note(waitText(this.machine.wait));
     const renting = this.#rentingNotice;
@@ -233,6 +255,14 @@ export class Job {
     if (this.machine.wait !== undefined) this.#knowsOfRenting = renting !== '';
     if (this.machine.phase !== phase) changed();
     this.waiters.changed();
+  }
+
+  #recordOutcome(): void {
+    const { end, user } = this.record;
+    if (end === undefined || this.#session === undefined) return;
+    const { cause = null, exitCode } = end;
+    const outcome = outcomeOfEnding({ of: 'job', state: this.#finalState, cause, exitCode });
+    this.#parts.controlPlane.recordOutcome(this.#session, WHOLE_JOB, outcome, user.id);
   }
 
   #perform(effect: JobEffect): void {
@@ -291,13 +321,12 @@ export class Job {
 
   async #create(): Promise<void> {
     const { controlPlane, changed } = this.#parts;
-    const { id, name, kernel, user, environment: spec, command, cwd } = this.record;
+    const { id, kernel, user, environment: spec, cwd } = this.record;
     const env = {
       KERNEL_WORKING_DIR: cwd,
       KERNEL_GPUS: `${kernelGpusOf(controlPlane, this.record)}`,
     };
-    const path = jobKernelName(id, basename(name ?? command[0] ?? 'shell').slice(0, 60));
-    const session = { path, name: id, type: JOB_SESSION, id: '' };
+    const session = { path: this.#kernelName, name: id, type: JOB_SESSION, id: '' };
     const onlyHost = this.machine.place?.number;
     try {
       this.#refuseWithoutVariables();
@@ -425,6 +454,20 @@ export class Job {
       this.#control({ end: true });
       this.step({ kind: 'input-closed' });
     }
+  }
+
+  /** Tells the job's owner that another user is about to interrupt or cancel it. */
+  noteIntervention(action: 'interrupt' | 'cancel', by: string): void {
+    const { id: job, kernel, user, end } = this.record;
+    if (end !== undefined || by === user.id) return;
+    const { interventions } = this.#parts.controlPlane;
+    const about = { by, action, user: user.id, kernel, path: this.#kernelName, job };
+    this.note(interventionText(interventions.onJob(about), 'this job'));
+  }
+
+  get #kernelName(): string {
+    const { id, name, command } = this.record;
+    return jobKernelName(id, basename(name ?? command[0] ?? 'shell').slice(0, 60));
   }
 
   cancel(): void {

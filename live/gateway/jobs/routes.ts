@@ -61,8 +61,12 @@ export function jobRoutes(jobs: Jobs | undefined, limits: HttpLimits): Route[] {
       if (jobs.mayRead(job, context.get('user'))) return readLog(job, context);
       throw new Refusal(403, 'Only its owner may read the output of a closed terminal');
     }),
-    ofJob('POST', '/interrupt', (job) => job.interrupt().then(() => jobs.triedToStore())),
-    ofJob('POST', '/cancel', (job) => {
+    ofJob('POST', '/interrupt', (job, context) => {
+      job.noteIntervention('interrupt', context.get('user').id);
+      return job.interrupt().then(() => jobs.triedToStore());
+    }),
+    ofJob('POST', '/cancel', (job, context) => {
+      job.noteIntervention('cancel', context.get('user').id);
       job.cancel();
       return jobs.triedToStore();
     }),

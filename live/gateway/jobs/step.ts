@@ -25,6 +25,8 @@ export interface Given {
   /** time between SIGTERM and SIGKILL */
   readonly killMs: number;
   readonly newKernelId: (job: string) => string;
+  /** Says which administrator has interrupted or ended the job, if one has. */
+  readonly intervened?: () => string | undefined;
 }
 
 interface Context extends Given {
@@ -224,7 +226,7 @@ function concluded(context: Context, outcome: Outcome): void {
   const { job, now } = context;
   if (outcome.is === 'shut-down') {
     job.record.cancelledAt ??= now;
-    end(context, 'cancelled', 'its kernel was shut down or restarted');
+    end(context, 'cancelled', 'it was shut down');
   } else if (outcome.is === 'not-begun' || !mayBeRunning(job))
     requeue(context, { cause: 'start-failed', detail: outcome.detail });
   else if (outcome.is === 'lost') lose(context, outcome.detail);
@@ -288,7 +290,7 @@ function requeue(context: Context, wait: Wait, isAtOnce = !context.job.record.is
 }
 
 function end(
-  { job, now, effects }: Context,
+  { job, now, effects, intervened }: Context,
   cause: EndCause,
   reason: string,
   exitCode: number | null = null,
@@ -296,11 +298,20 @@ function end(
 ): void {
   const { record } = job;
   record.end = { at: now, exitCode, cause, reason: reason.slice(0, REASON_CHARS) };
-  if (record.cancelledAt !== undefined) record.end.cause = 'cancelled';
-  else if (record.timedOutAt !== undefined) {
+  if (record.cancelledAt !== undefined) {
+    record.end.cause = 'cancelled';
+    // The signal that has ended the command is our own, and would read like a crash.
+    if (cause === 'exit') record.end.reason = '';
+  } else if (record.timedOutAt !== undefined) {
     record.end.cause = 'time-limit';
     record.end.reason = `it reached its time limit of ${formatDuration(record.timeMs!)}`;
   }
+  const byAdministrator =
+    exitCode !== 0 || record.cancelledAt !== undefined ? intervened?.() : undefined;
+  if (byAdministrator !== undefined)
+    record.end.reason = [byAdministrator, cause === 'cancelled' ? '' : record.end.reason]
+      .join(' ')
+      .trim();
   if (record.closedFor) record.end.reason = CLOSINGS[record.closedFor];
   if (!mayBeRunning(job)) record.startedAt = undefined;
   record.sealedEnv = undefined;

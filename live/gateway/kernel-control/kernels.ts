@@ -4,13 +4,16 @@ import { NbosError } from '../../../core/errors.ts';
 import { possibleReplicas } from '../../../core/kernels/resizing.ts';
 import { newSession } from '../../../core/state/session.ts';
 import { JOB_SESSION } from '../../api/job-types.ts';
-import type { Annotation, KernelMeta } from '../../log/entries.ts';
+import { isOverWithin } from '../../async/within.ts';
+import type { Annotation, KernelMeta, ShutdownState } from '../../log/entries.ts';
 import { POOLED_HASH_SEED, UNFINISHED_FORK } from '../../log/entries.ts';
 import { lagOf } from '../../log/pins.ts';
 import type { Allowance } from '../cells/allowance.ts';
 import type { Cells } from '../cells/cells.ts';
+import type { SavedFirst } from '../cells/saved-first.ts';
 import { statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import { type Interventions, isIntervention } from '../delivery/interventions.ts';
 import { specForImage, withOwnSpecs } from '../grants/environments.ts';
 import type { Hosts } from '../hosts/hosts.ts';
 import type { Provisioning } from '../hosts/provisioning.ts';
@@ -67,6 +70,8 @@ export interface KernelsOptions
   hosts: Hosts;
   delivery: Delivery;
   router: Router;
+  interventions: Interventions;
+  savedFirst: SavedFirst;
   /** resolves once the kernels of the previous gateway are known */
   recovered: Promise<void>;
   locate: Locate;
@@ -313,16 +318,18 @@ export class Kernels implements KernelService {
     return this.#model(kernel);
   }
 
+  /** How long the variables from before a shutdown are kept. */
+  get #keptMs(): number {
+    return this.#options.limits.keepDeletedDays * DAY_MINUTES * MINUTE_MS;
+  }
+
   /** Restarts a kernel that was shut down, and keeps its variables as a named state. */
   #startFresh(kernel: LiveKernel, { cwd }: KernelMeta): void {
-    const { lifecycle, limits } = this.#options;
-    const shutdownState = nextShutdownState(
-      kernel,
-      limits.keepDeletedDays * DAY_MINUTES * MINUTE_MS,
-    );
+    const { lifecycle } = this.#options;
+    const shutdownState = nextShutdownState(kernel, kernel.meta.removedAt! + this.#keptMs);
     const fields = { cwd, ...(shutdownState && { shutdownState }) };
     lifecycle.step(kernel, { kind: 'annotated', fields });
-    lifecycle.step(kernel, { kind: 'restart-asked' });
+    lifecycle.step(kernel, { kind: 'restart-asked', keeps: shutdownState });
     const state = shutdownStateOf(kernel);
     kernel.notices.take();
     if (state) kernel.notices.add({ kind: 'fresh-start', state, loss: kernel.meta.loss });
@@ -481,9 +488,10 @@ export class Kernels implements KernelService {
     throw new NbosError('kernel-unknown', `kernel does not exist: ${id}`);
   }
 
-  async remove(id: string, isFinal = false, successor = ''): Promise<void> {
+  async remove(id: string, isFinal = false, successor = '', by?: User): Promise<void> {
     const kernel = this.#options.table.get(id);
     if (kernel === undefined || kernel.isOver || kernel.isRetained) return;
+    this.#options.interventions.onKernel(kernel, 'shut-down', by);
     const hasMore = kernel.report.hasNamedStates || kernel.life.awaited !== undefined;
     if (successor !== '' && hasMore && kernel.meta.file !== undefined)
       return this.#restartForRelay(kernel);
@@ -542,7 +550,7 @@ export class Kernels implements KernelService {
     const { table, delivery } = this.#options;
     const kernel = table.get(id);
     if (kernel?.meta.userId !== user.id || kernel.isRetained || !outlives(kernel, how))
-      return this.remove(id);
+      return this.remove(id, false, '', user);
     for (const link of [...kernel.audience.links]) {
       link.client.send('iopub', statusMessage(id, 'dead'));
       delivery.detach(kernel, link);
@@ -575,9 +583,10 @@ export class Kernels implements KernelService {
     return lifecycle.until(kernel, () => hasNoLog || kernel.life.annotation === 'logged', ms);
   }
 
-  async interrupt(id: string, mayShutDown = false): Promise<void> {
-    const { cells } = this.#options;
+  async interrupt(id: string, mayShutDown = false, by?: User): Promise<void> {
+    const { cells, interventions } = this.#options;
     const kernel = this.#known(id);
+    interventions.onKernel(kernel, 'interrupt', by);
     if (!mayShutDown || !outlives(kernel, 'shutdown')) return cells.interrupt(kernel);
     const [first] = kernel.cells.keys();
     const links = [...kernel.audience.links];
@@ -587,31 +596,64 @@ export class Kernels implements KernelService {
     }, SHUTDOWN_FOLLOWS_MS).unref();
   }
 
-  interruptCell(id: string, msgId: string): void {
+  interruptCell(id: string, msgId: string, by?: User): void {
     const kernel = this.#known(id);
     const cell = [...kernel.cells.values()].find(({ submit }) => submit.msgId === msgId);
-    if (cell !== undefined) this.#options.cells.interruptOnly(kernel, cell);
+    if (cell === undefined) return;
+    this.#options.interventions.onKernel(kernel, 'interrupt', by, { cell });
+    this.#options.cells.interruptOnly(kernel, cell);
+  }
+
+  /** A loss that somebody other than the owner has forced stops the owner's next cell. */
+  async hibernate(kernel: LiveKernel, force: boolean, by: User | undefined): Promise<void> {
+    await this.#options.lifecycle.hibernate(kernel, force, by?.id === kernel.meta.userId);
+    this.#options.interventions.onKernel(kernel, 'hibernate', by);
   }
 
   /**
    * Restarts a kernel. The returned state is `restarting` if the kernel's Raft log has not applied
    * the restart within `startMs`.
    */
-  async restart(id: string): Promise<KernelModel> {
+  async restart(id: string, by?: User): Promise<KernelModel> {
     const kernel = this.#known(id);
     const { table, lifecycle, limits } = this.#options;
     const { startMs } = limits;
     const cwd = kernel.meta.movedTo ?? kernel.meta.cwd;
     if (cwd !== kernel.meta.cwd) lifecycle.step(kernel, { kind: 'annotated', fields: { cwd } });
-    this.#delete(formerKernels(table, kernel));
+    const isImposed = isIntervention(kernel, by);
+    const keeps = isImposed ? await this.#keepVariables(kernel, by) : undefined;
+    if (kernel.isOver || kernel.isRetained)
+      throw kernel.life.isHandedOver ? gatewayEnded() : shutDown(kernel);
+    if (!isImposed) this.#delete(formerKernels(table, kernel));
     // VS Code restarts a kernel by shutting it down, opening it and then asking for this.
     kernel.notices.remove('fresh-start');
-    lifecycle.step(kernel, { kind: 'restart-asked' });
+    lifecycle.step(kernel, { kind: 'restart-asked', keeps });
     await lifecycle.until(kernel, () => !kernel.restarting, startMs);
     if (kernel.life.isHandedOver) throw gatewayEnded();
     if (kernel.state === 'dead') throw shutDown(kernel);
     if (kernel.life.restart?.isApplied) throw late(kernel, startMs);
     return this.#model(kernel);
+  }
+
+  /**
+   * Tells the owner of a restart that she has not asked for, and has her variables saved. Returns the
+   * state that is to keep them, or undefined if there is nothing to keep.
+   */
+  async #keepVariables(kernel: LiveKernel, by: User): Promise<ShutdownState | undefined> {
+    const { interventions, lifecycle, savedFirst, limits } = this.#options;
+    const { meta, line, isPerCell, isJob } = kernel;
+    const canKeep = meta.language === 'python' && !isPerCell && !isJob && this.#keptMs > 0;
+    const kept =
+      canKeep && line.count > 0 ? nextShutdownState(kernel, Date.now() + this.#keptMs) : undefined;
+    interventions.onKernel(kernel, 'restart', by, { kept });
+    if (kept === undefined) return undefined;
+    if (kernel.cells.size > 0) await this.#interruptCells(kernel);
+    // A cell that ignores the interrupt keeps its process from saving.
+    const flushed = kernel.cells.size === 0 && savedFirst.flush(kernel, kernel.executor);
+    if (flushed) await isOverWithin(flushed, limits.startMs);
+    if (!kernel.isOver && !kernel.isRetained)
+      lifecycle.step(kernel, { kind: 'annotated', fields: { shutdownState: kept } });
+    return kept;
   }
 
   async annotate(id: string, session: SessionFields, user?: User): Promise<void> {

@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { heldGpus } from '../../../core/gpus/stuck.ts';
 import { processIn } from '../../../core/state/gpu.ts';
+import type { NotebookState } from '../../../core/status/notebook-state.ts';
 import {
   CELL_OUTPUTS,
   NOTEBOOK_REPLY,
@@ -17,9 +18,9 @@ import { framesOf } from '../../wire/codec.ts';
 import type { ForkAnswer, ForkRequest } from '../../wire/fork.ts';
 import type { Allowance } from '../cells/allowance.ts';
 import { executionOf, isSuspended } from '../cells/core-terms.ts';
-import type { SuspensionNotices } from '../cells/suspension-notices.ts';
-import type { WaitNotices } from '../cells/wait-notices.ts';
+import type { KernelStates } from '../cells/states.ts';
 import { answerOf } from '../delivery/answers.ts';
+import type { Interventions } from '../delivery/interventions.ts';
 import { cellOutputs, followersWith, reattachCells } from '../delivery/reattach.ts';
 import { currentNeed } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
@@ -35,9 +36,9 @@ export interface NotebookRequestsOptions
   extends Uses<'loop' | 'links' | 'log' | 'notifyLifecycle'> {
   allowance: Allowance;
   quotas: Quotas;
-  notices: WaitNotices;
-  suspensionNotices: SuspensionNotices;
-  hibernate: (kernel: LiveKernel, force: boolean) => Promise<void>;
+  states: KernelStates;
+  interventions: Interventions;
+  hibernate: (kernel: LiveKernel, force: boolean, by: User) => Promise<void>;
   fork: (kernel: LiveKernel, user: User, request: ForkRequest) => Promise<ForkAnswer>;
 }
 
@@ -63,6 +64,18 @@ type Request = z.infer<typeof REQUEST>;
 const ANSWER_MS = 10;
 const UNSAVED_NAMED = 20;
 const CAVEATS_NAMED = 3;
+const COARSE_STATES: Readonly<Record<NotebookState['is'], NotebookStatus['state']>> = {
+  running: 'running',
+  suspended: 'suspended',
+  waiting: 'waiting',
+  starting: 'starting',
+  unknown: 'starting',
+  idle: 'idle',
+  parked: 'idle',
+  saving: 'hibernated',
+  hibernated: 'hibernated',
+  closed: 'hibernated',
+};
 
 /**
  * Answers the status requests of the toolbar and of `nbos.status()`. The gateway answers from its
@@ -89,7 +102,7 @@ export class NotebookRequests {
     { header, content }: JupyterMessage,
   ): void {
     const { client } = link;
-    const answered = this.#perform(kernel, content)
+    const answered = this.#perform(kernel, content, client.user)
       .then(
         async (request): Promise<NotebookReply> => ({
           status: 'ok',
@@ -140,7 +153,7 @@ export class NotebookRequests {
     );
   }
 
-  async #perform(kernel: LiveKernel, content: Uint8Array): Promise<Request> {
+  async #perform(kernel: LiveKernel, content: Uint8Array, user: User): Promise<Request> {
     const { allowance, notifyLifecycle, hibernate } = this.#options;
     const request = REQUEST.safeParse(parseObject(content)).data;
     if (request === undefined)
@@ -170,7 +183,7 @@ export class NotebookRequests {
     if (request.hibernate === undefined || this.#hibernating.has(kernel)) return request;
     this.#hibernating.add(kernel);
     try {
-      await hibernate(kernel, request.hibernate === 'force');
+      await hibernate(kernel, request.hibernate === 'force', user);
     } finally {
       this.#hibernating.delete(kernel);
     }
@@ -178,20 +191,23 @@ export class NotebookRequests {
   }
 
   #status(kernel: LiveKernel, page: string): NotebookStatus {
-    const { quotas, notices, suspensionNotices } = this.#options;
-    const suspended = kernel.running ? suspensionNotices.linesOf(kernel.running).join(' ') : '';
-    const state = suspended === '' ? stateOf(kernel) : 'suspended';
-    const reason = state === 'waiting' ? notices.reasonOf(kernel) : suspended;
+    const { quotas, states, interventions } = this.#options;
+    const notebookState = states.of(kernel);
+    const awaited = notebookState.is === 'waiting' ? notebookState.for : undefined;
+    const state = awaited === 'memory' ? 'suspended' : COARSE_STATES[notebookState.is];
+    const intervention = interventions.untold(kernel);
     const { gpuHours, memoryMb } = quotas.usageOf(kernel.meta.userId);
     const { used, most } = gpuHours;
     const mb = kernel.front()?.position?.memoryMb;
     const shutdownState = shutdownStateOf(kernel);
     return {
+      notebookState,
       state,
-      reason,
+      reason: states.why(kernel, notebookState, 'owner'),
+      ...(intervention && { intervention }),
       ...(state === 'hibernated' && kernel.life.slept && { slept: kernel.life.slept }),
       ...(kernel.life.awaited !== undefined && { waitsForHost: true }),
-      ...(suspensionNotices.waitsForMemory(kernel.running) && { waitsForMemory: true }),
+      ...(awaited === 'memory' && { waitsForMemory: true }),
       host: kernel.front()?.host ?? '',
       gpus: this.#gpus(kernel),
       gpuMemory: gpuMemoryOf(kernel),
@@ -272,14 +288,6 @@ function pendingInput({ running, routing }: LiveKernel): Pick<NotebookStatus, 'i
   return {
     input: { msgId, header: parseObject(asked.header), content: parseObject(asked.content) },
   };
-}
-
-function stateOf(kernel: LiveKernel): NotebookStatus['state'] {
-  if (kernel.life.awaited !== undefined) return 'waiting';
-  if (kernel.running !== undefined) return 'running';
-  if (kernel.waiting().length > 0) return 'waiting';
-  if (kernel.isAsleep) return 'hibernated';
-  return kernel.state === 'idle' ? 'idle' : 'starting';
 }
 
 function gpuMemoryOf(kernel: LiveKernel): NotebookStatus['gpuMemory'] {

@@ -12,6 +12,7 @@ import type { Intake } from '../cells/intake.ts';
 import type { Prompts } from '../cells/prompts.ts';
 import { answerOf, statusMessage } from '../delivery/answers.ts';
 import type { Delivery } from '../delivery/delivery.ts';
+import type { Interventions } from '../delivery/interventions.ts';
 import { notePage } from '../delivery/reattach.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import type { Member } from '../kernels/life.ts';
@@ -29,6 +30,7 @@ export interface RouterOptions
   intake: Intake;
   cells: Cells;
   prompts: Prompts;
+  interventions: Interventions;
   delivery: Delivery;
   withoutProcess: WithoutProcess;
   notebookRequests: NotebookRequests;
@@ -77,6 +79,8 @@ export class Router {
     }
     if (type === 'kernel_info_request')
       notePage(kernel, readField(message.header, 'session') ?? '');
+    if (type === 'interrupt_request')
+      this.#options.interventions.onKernel(kernel, 'interrupt', link.client.user);
     if (!PASSIVE.has(type)) kernel.activity.used(Date.now());
     const isAlone =
       kernel.front() === undefined &&

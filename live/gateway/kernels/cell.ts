@@ -111,6 +111,11 @@ export interface Cell {
   readonly arrivedAt: number;
   /** execute_input was sent, so a retry on another replica must not send it again */
   inputShown: boolean;
+  /**
+   * True from the cell's START until its code has begun. Undefined if an earlier gateway has started
+   * the cell.
+   */
+  isPreparing?: boolean;
   /** a notice about the cell's wait has been shown under the cell */
   noticed: boolean;
   /**

@@ -91,14 +91,14 @@ export function isClosing(kernel: LiveKernel, isHeard: (host: string) => boolean
     .some(({ ready, rest }) => rest.endingSince !== undefined || (ready && !rest.isCold));
 }
 
-/** The state that is to keep the variables of a shut-down kernel, or the last one if it has none. */
+/** The state that is to keep the variables over a restart, or the last one if there are none. */
 export function nextShutdownState(
   { meta, line, life }: LiveKernel,
-  keptMs: number,
+  until: number,
 ): ShutdownState | undefined {
   // A minority of the replicas may not know of the cells that have run.
   if (line.count === 0 && life.minority === undefined) return meta.shutdownState;
-  return { number: (meta.shutdownState?.number ?? 0) + 1, until: meta.removedAt! + keptMs };
+  return { number: (meta.shutdownState?.number ?? 0) + 1, until };
 }
 
 /** The state with the variables from before the last shutdown, unless it is known to be gone. */

@@ -19,17 +19,18 @@ export interface KernelService {
    * deletes the notebook's earlier retained kernels. The kernel that is next created with the same
    * `successor` inherits `%gpus` and the toolbar's choices.
    */
-  remove(kernel: string, isFinal?: boolean, successor?: string): Promise<void>;
+  remove(kernel: string, isFinal?: boolean, successor?: string, by?: User): Promise<void>;
   /** A client is done with the kernel: shuts it down, unless its owner's cells are to continue. */
   leave(kernel: string, how: Departure, user: User): Promise<void>;
   /**
    * Interrupts the kernel. `mayShutDown` means that this may be the interrupt that Jupyter sends
    * before each shutdown.
    */
-  interrupt(kernel: string, mayShutDown?: boolean): Promise<void>;
+  interrupt(kernel: string, mayShutDown?: boolean, by?: User): Promise<void>;
   /** Interrupts one cell if it runs, or withdraws it if it waits. An earlier cell continues. */
-  interruptCell(kernel: string, msgId: string): void;
-  restart(kernel: string): Promise<KernelModel>;
+  interruptCell(kernel: string, msgId: string, by?: User): void;
+  /** If `by` is not the owner, here and above, the owner is told. A restart then keeps her variables. */
+  restart(kernel: string, by?: User): Promise<KernelModel>;
   /** Stores the path, name and type of the kernel's Jupyter session, as `user` asks. */
   annotate(kernel: string, session: SessionFields, user?: User): Promise<void>;
   /**

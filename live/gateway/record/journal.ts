@@ -12,7 +12,9 @@ import {
   hashedText,
   JOURNAL_VERSION,
   type JournalHost,
+  type JournalKernel,
   type JournalLine,
+  type JournalOutcome,
   type JournalSession,
   type JournalStart,
 } from '../../../core/record/journal.ts';
@@ -69,6 +71,8 @@ export class Journal {
    * the start of each journal file.
    */
   readonly #sessions = new Map<number, JournalSession>();
+  /** the latest facts of each open session, repeated at the start of each journal file */
+  readonly #kernels = new Map<number, JournalKernel>();
   /** lines that name the hosts in use, repeated at the start of each journal file */
   readonly #hosts = new Map<number, JournalHost>();
   readonly parts: Parts;
@@ -123,6 +127,7 @@ export class Journal {
     });
     this.#startBytes = this.#bytes;
     for (const named of [...this.#hosts.values(), ...this.#sessions.values()]) this.#line(named);
+    for (const line of this.#kernels.values()) this.#line(line);
   }
 
   #dropOld(): void {
@@ -158,7 +163,10 @@ export class Journal {
 
   append(event: Event, effects: readonly Effect[]): void {
     if (this.#isClosed) return;
-    if (event.kind === 'session-closed') this.#sessions.delete(event.session);
+    if (event.kind === 'session-closed') {
+      this.#sessions.delete(event.session);
+      this.#kernels.delete(event.session);
+    }
     if (event.kind === 'host-lost' || event.kind === 'host-released')
       this.#hosts.delete(event.host);
     const now = performance.now();
@@ -180,6 +188,20 @@ export class Journal {
   session(line: JournalSession): void {
     this.#sessions.set(line.session, line);
     this.#line(line);
+  }
+
+  /** Records a kernel's facts. Does nothing before its `session` line. */
+  kernel(known: Omit<JournalKernel, 't' | 'user'>): void {
+    const user = this.#sessions.get(known.session)?.user;
+    if (user === undefined) return;
+    const line: JournalKernel = { t: 'kernel', user, ...known };
+    this.#kernels.set(line.session, line);
+    this.#line(line);
+  }
+
+  /** `owner` is needed for a job, whose outcome may follow the end of its session. */
+  outcome(ended: Omit<JournalOutcome, 't' | 'user'>, owner = ''): void {
+    this.#line({ t: 'outcome', user: this.#sessions.get(ended.session)?.user ?? owner, ...ended });
   }
 
   /** Records a host's id. Must be called before the host's `host-up` event is appended. */

@@ -39,7 +39,7 @@ testWithPart(
       const hasRoom = async () => !(await system.status()).hosts[0]!.note.includes('memory');
       await system.until('the shortage is over', hasRoom);
       assert.is(await states(), 'idle,asleep,idle');
-      assert.match((await system.nbos(['kernels'])).stdout, 'asleep (memory)');
+      assert.match((await system.nbos(['kernels'])).stdout, 'hibernated (memory)');
 
       memory.limit(8_192);
       for (const { client } of [older, newer])

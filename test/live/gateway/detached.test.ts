@@ -240,7 +240,7 @@ test("the status of the gateway's own request is hidden while a cell runs", asyn
   const { length } = client.received;
   const parent = bytesOf(JSON.stringify(newHeader('kernel_info_request', id)));
   const seq = kernel.audience.streams.expected(kernel.executor)!;
-  const output = { member: kernel.executor, seq, after: seq - 1, cell: -1 };
+  const output = { member: kernel.executor, seq, after: seq - 1, cell: -1, attempt: 1 };
   kit.controlPlane.delivery.output(kernel, output, statusMessage(id, 'idle', parent));
   assert.equal(
     [kernel.audience.streams.expected(kernel.executor), client.received.length],

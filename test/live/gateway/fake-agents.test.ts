@@ -31,6 +31,7 @@ const FIELDS: Record<keyof KernelPosition, 'value' | 'presence' | 'never'> = {
   isSuspended: 'value',
   exhaustedCell: 'value',
   awaitedMb: 'value',
+  awaitsRoom: 'never',
   lateGpus: 'value',
   wantsGpu: 'value',
   startFailure: 'value',

@@ -144,6 +144,7 @@ const HOST = { pid: 1, up: true, gpus: 2, gpusCommitted: 0, replicas: 1, note: '
 
 export class FakeAdmin implements AdminService {
   closedNotebooks = () => [];
+  interventions = () => [];
   deleteClosed = () => {};
   state: Health = { ready: true, draining: false, reason: '' };
   readonly faults: unknown[] = [];

@@ -555,14 +555,18 @@ test('a job gets no advice for notebooks, and loses no sentence because of its w
 test("a job's notes speak of the job, and keep the user's own words", async () => {
   start({ limits: { maxCellMs: 2_000 } });
   const job = await started(await submit());
-  const noted: string[] = [];
-  job.note = (text) => noted.push(text) > 0;
+  let noted = '';
+  job.output.append = (_, bytes) => {
+    noted += Buffer.from(bytes).toString();
+  };
   const kernel = kernelOf(job)!;
   const note = streamNote('kernel', 'no /data/the cell.  2', headerOf(kernel.running!), '');
   kit.controlPlane.delivery.broadcast(kernel, note);
   await ended(job);
-  assert.is(noted[0], 'no /data/the cell.  2');
-  assert.match(noted.at(-1)!, /^this job is interrupted/);
+  assert.match(
+    noted,
+    /^NotebookOS: no \/data\/the cell. {2}2\n.*^NotebookOS: this job is interrupted/ms,
+  );
 });
 
 async function openTerminal(gpus: number, programs: string[] = []): Promise<Job> {

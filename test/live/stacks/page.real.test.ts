@@ -86,7 +86,7 @@ async function watched(page: Page, system: System) {
     answer: async () => {
       client.send('stdin', 'input_reply', { value: '' });
       await running.done;
-      await details.getByText('done').waitFor();
+      await details.getByText('succeeded').waitFor();
     },
   };
 }

@@ -112,8 +112,11 @@ export class ServedSite {
     return this.system.untilAvailable('h1', async () => (await this.system.status()).hosts[0]?.up);
   }
 
-  async restartGateway(meanwhile?: () => Promise<void>): Promise<void> {
-    this.#gateway.kill('SIGKILL');
+  async restartGateway(
+    meanwhile?: () => Promise<void>,
+    signal: NodeJS.Signals = 'SIGKILL',
+  ): Promise<void> {
+    this.#gateway.kill(signal);
     await once(this.#gateway, 'exit');
     await meanwhile?.();
     this.#gateway = await this.system.start(['gateway']);

@@ -1,6 +1,6 @@
 import type { Execute } from '../../../../core/effects.ts';
 import type { NbosError } from '../../../../core/errors.ts';
-import type { Annotation, LogEntry } from '../../../log/entries.ts';
+import type { Annotation, LogEntry, ShutdownState } from '../../../log/entries.ts';
 import type {
   AgentNotice,
   AnswerTo,
@@ -55,7 +55,8 @@ export type LifeEvent =
   | { kind: 'shut-down'; isFinal: boolean; loss?: string }
   /** The kernel's metadata changed. With `removedAt: 0`, its notebook has reclaimed it. */
   | { kind: 'annotated'; fields: Annotation }
-  | { kind: 'restart-asked' }
+  /** `keeps`: the variables become this named state. */
+  | { kind: 'restart-asked'; keeps?: ShutdownState | undefined }
   /** The log of this new kernel has got the variables of its original. */
   | { kind: 'forked'; count: number; report: Partial<StateReport> }
   /**

@@ -1,3 +1,4 @@
+import type { ShutdownState } from '../../../log/entries.ts';
 import { type Context, notifyCore } from './context.ts';
 import { isListed } from './status.ts';
 
@@ -5,10 +6,8 @@ import { isListed } from './status.ts';
  * Restarts the kernel by proposing a RESET entry. The entry cannot be withdrawn, so the restart
  * stays pending until the kernel's Raft group has a majority.
  */
-export function restart(context: Context): void {
+export function restart(context: Context, keeps: ShutdownState | undefined): void {
   const { kernel, effects } = context;
-  // A kernel that is shut down restarts only to give its reopened notebook a fresh start.
-  const keeps = kernel.isRetained ? kernel.meta.shutdownState : undefined;
   if (keeps) kernel.life.report = { ...kernel.report, hasNamedStates: true };
   effects.push({ kind: 'tell-state', state: 'restarting' });
   // A kernel without a Raft log restarts without a RESET entry. If a kernel with a process per cell

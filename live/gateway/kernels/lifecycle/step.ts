@@ -56,9 +56,9 @@ const HANDLERS: { [Kind in LifeEvent['kind']]: (context: Context, event: Of<Kind
   'annotation-ended': ({ kernel: { life } }) => {
     life.annotation = life.annotation === 'proposed' ? 'logged' : 'due';
   },
-  'restart-asked': (context) => {
+  'restart-asked': (context, { keeps }) => {
     const { kernel } = context;
-    restart(context);
+    restart(context, keeps);
     if (kernel.restarting) needed(context);
     // Evict the replicas, so that no host can bring the old variables back.
     else if (!kernel.isPerCell)

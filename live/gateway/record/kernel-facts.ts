@@ -1,0 +1,50 @@
+import type { JournalKernel } from '../../../core/record/journal.ts';
+import type { KernelStates } from '../cells/states.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+import type { Uses } from '../shared.ts';
+import type { Journal } from './journal.ts';
+
+const SAMPLE_MS = 500;
+/** Every cell is prepared for a moment. The journal has only those that somebody could notice. */
+const MIN_PREPARING_MS = 1_000;
+
+interface FactsRecorderOptions extends Uses<'loop' | 'table'> {
+  states: KernelStates;
+  journal: Pick<Journal, 'kernel'>;
+}
+
+/**
+ * Writes what only the gateway knows of each kernel to the journal, so that the past shows the same
+ * states as the present did. It samples the kernels, which keeps this work out of a cell's way.
+ */
+export class FactsRecorder {
+  readonly #options: FactsRecorderOptions;
+  /** by kernel: its last line as JSON, without the time */
+  readonly #written = new WeakMap<LiveKernel, string>();
+  readonly #timer: NodeJS.Timeout;
+
+  constructor(options: FactsRecorderOptions) {
+    this.#options = options;
+    this.#timer = setInterval(() => {
+      for (const kernel of options.table) this.record(kernel);
+    }, SAMPLE_MS).unref();
+  }
+
+  /** Writes a line if the kernel's facts have changed. */
+  record(kernel: LiveKernel): void {
+    const { states, loop, journal } = this.#options;
+    const members = kernel.isPerCell ? [] : [...kernel.members.values()];
+    const known: Pick<JournalKernel, 'facts' | 'hosts'> = {
+      facts: states.factsOf(kernel, MIN_PREPARING_MS),
+      hosts: members.flatMap(({ host, joined }) => (joined ? host : [])).sort(),
+    };
+    const text = JSON.stringify(known);
+    if (this.#written.get(kernel) === text) return;
+    this.#written.set(kernel, text);
+    journal.kernel({ session: kernel.session, at: loop.now(), ...known });
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+}
