@@ -9,6 +9,9 @@ export type PageName = (typeof PAGES)[number];
 /** The page that the user has chosen; undefined for the user's first page. */
 export const page = signal<PageName | undefined>(undefined);
 
+/** Whether the gateway serves JupyterLab. Ordinary users then start on their home page. */
+export const hasLab = document.getElementById('page')?.hasAttribute('data-lab') === true;
+
 export const RANGES = [
   { key: '10min', ms: 600_000, title: '10 minutes' },
   { key: '1h', ms: 3_600_000, title: '1 hour' },
@@ -28,8 +31,10 @@ const seeksBusiest = signal(false);
 /** The address of what the page shows. It is absolute, because the page's base may hold a key. */
 export const address = computed(() => {
   const end = isOver.value && !seeksBusiest.value ? 'end' : undefined;
+  // An administrator's link must not lead a student to the home page.
+  const namesDashboard = hasLab && (moment.value !== undefined || chosen.value !== '');
   return addressOf({
-    page: page.value,
+    page: page.value ?? (namesDashboard ? 'dashboard' : undefined),
     at: moment.value === undefined ? end : Math.round(moment.value),
     range: RANGES.find(({ ms }) => ms === span.value)?.key,
     notebook: chosen.value || undefined,

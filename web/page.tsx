@@ -2,7 +2,7 @@ import { render } from 'preact';
 import type { JobStatus } from '../live/api/job-types.ts';
 import { Question } from './actions.tsx';
 import { Activity } from './activity.tsx';
-import { addressOf, followAddress, linkTo, type PageName, page } from './address.ts';
+import { addressOf, followAddress, hasLab, linkTo, type PageName, page, show } from './address.ts';
 import { Hosts } from './admin/hosts.tsx';
 import { People } from './admin/people.tsx';
 import { Cluster } from './cluster.tsx';
@@ -21,7 +21,6 @@ import { Waits } from './waits.tsx';
 import { Workloads } from './workloads/workloads.tsx';
 
 const root = document.getElementById('page');
-const hasLab = root?.hasAttribute('data-lab') === true;
 
 /** The root component of the dashboard, for a live system or a finished run. */
 export function Page() {
@@ -39,10 +38,7 @@ export function Page() {
   const isAdmin = told?.user?.admin === true;
   const shown = (isAdmin && page.value) || 'dashboard';
   const isDashboard = !isHome && shown === 'dashboard';
-  const switchPage = (): void => {
-    moment.value = undefined;
-    page.value = isHome ? 'dashboard' : undefined;
-  };
+  const switchPage = (): void => show(addressOf({ page: isHome ? 'dashboard' : undefined }));
   const [jobs = []] = usePolled<JobStatus[]>('nbos/jobs', () => status.peek() !== undefined);
   const job = jobs.find(
     ({ id, kernel }) => id === chosen.value || (kernel && kernel === chosen.value),

@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks';
 import { reasonText } from '../core/reasons.ts';
-import { addressOf, linkTo, page, RANGES } from './address.ts';
+import { addressOf, hasLab, linkTo, RANGES } from './address.ts';
 import type { Wait } from './model/chart.ts';
 import { chart, chosen, chosenCell, span } from './model/model.ts';
 import type { CellView } from './model/view.ts';
@@ -46,7 +46,13 @@ function Row(wait: Wait) {
   const { id, user, cell, waitedMs, at } = wait;
   const name = nameOf(wait);
   const range = RANGES.find(({ ms }) => ms === span.value)?.key;
-  const href = addressOf({ page: page.value, at, range, notebook: id, cell: cell.cell });
+  const href = addressOf({
+    page: hasLab ? 'dashboard' : undefined,
+    at,
+    range,
+    notebook: id,
+    cell: cell.cell,
+  });
   const isChosen = chosen.value === id && chosenCell.value === cell.cell;
   return (
     <tr class={isChosen ? 'marked' : ''}>

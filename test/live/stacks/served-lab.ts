@@ -606,8 +606,19 @@ check('signing out disconnects the terminals and kernels of that browser alone',
   const { kernels } = await site.system.status();
   const { id } = kernels.find(({ path }) => path.endsWith('leaving.ipynb'))!;
   const program = await NotebookClient.open(site.system.url, site.tokens['bob']!, id);
+  const boss = await site.signIn('boss', '');
+  await boss
+    .getByRole('row', { name: /leaving\.ipynb/ })
+    .getByRole('button')
+    .click();
+  await boss.waitForURL(/notebook=/);
   const home = await bob.context().newPage();
-  await home.goto(`${site.url}/`);
+  // An administrator's link leads the notebook's owner past the home page.
+  await home.goto(boss.url());
+  await home.getByRole('region', { name: /leaving\.ipynb/ }).waitFor();
+  await home.getByRole('button', { name: 'Show my work' }).click();
+  await home.getByText('My notebooks').waitFor();
+  await boss.context().close();
   await home.getByRole('button', { name: 'Sign out' }).click();
   await bob.bringToFront();
   await bob.getByText('You are signed out').waitFor();
