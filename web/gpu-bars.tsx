@@ -198,7 +198,7 @@ function Segment({ holder, kind, place, state, share, canChoose }: SegmentProps)
   const labels = (
     <>
       <span data-who={user} data-what={what} />
-      <span data-what={details.replace(' for ', ' ')} />
+      <span data-what={details.replace(/ for (?=\d)/, ' ')} />
     </>
   );
   if (kernel === undefined || !canChoose)

@@ -129,7 +129,7 @@ function Verdict({ faults, heldUp, isBusy, isPast, isStale }: VerdictProps) {
     );
   if (faults.length === 0 && heldUp > 0)
     return (
-      <p class="verdict">
+      <p class="verdict held">
         <b>{heldUp === 1 ? '1 notebook or job is' : `${heldUp} notebooks or jobs are`} held up.</b>{' '}
         {isBusy
           ? 'All GPUs are busy: waiting cells start as GPUs become free.'

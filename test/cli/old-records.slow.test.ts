@@ -103,7 +103,7 @@ async function showsAsRecorded(run: string, isLive: boolean, trace?: string): Pr
   const { session, cell, startedAt, host } = await slowest(run);
   const view = await at(epochMs + startedAt + 1_000);
   const notebook = view.notebooks.find(({ path }) => path.match(`\\b${session}\\b`))!;
-  assert.is(notebook.state, 'running');
+  assert.is(notebook.state.is, 'running');
   assert.is(notebook.cell!.cell, cell);
   const held = view.gpuUsage.gpus
     .filter((gpu) => gpu.host === view.hosts[host]!.id)

@@ -1,6 +1,6 @@
 // time-limit: 900 s
 // The random days of ../gpu-days with real PyTorch, on one pretend GPU and without their pauses.
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -72,6 +72,26 @@ async function fitsPlainly({ people, actions }: Day): Promise<boolean> {
   }
 }
 
+/** Waits until the state that is shown for each notebook fits what the driver has of its process. */
+async function statesAreTrue(lab: Lab): Promise<void> {
+  const query = ['--query-compute-apps=pid,used_memory', '--format=csv,noheader,nounits'];
+  let untrue: unknown[] = [];
+  const agree = async (): Promise<boolean> => {
+    const { kernels } = await lab.host.system.status();
+    const listed = execFileSync('nvidia-smi', query, { encoding: 'utf8' });
+    untrue = kernels.flatMap(({ notebookState, replicas: [replica] }) => {
+      const { is } = notebookState!;
+      const isOnGpu = new RegExp(`^${replica?.pid}, [1-9]`, 'm').test(listed);
+      const hasCuda = replica?.kept !== undefined;
+      const isAway = is === 'parked' || is === 'suspended';
+      const fits = is === 'waiting' || is === 'starting' || (isAway ? !isOnGpu : isOnGpu || !hasCuda);
+      return fits ? [] : { notebookState, replica, listed };
+    });
+    return untrue.length === 0;
+  };
+  await lab.until('the states are true', agree).catch(() => assert.equal(untrue, []));
+}
+
 /** Returns all that the cells have printed. The day goes on once a cell has its memory, or waits. */
 async function liveHere(lab: Lab, { people, actions }: Day, folder: string): Promise<string> {
   const notebooks: Notebook[] = [];
@@ -116,6 +136,7 @@ while not os.path.exists('${join(folder, `${end}`)}'): time.sleep(0.1)`;
       return open[person] === 0 || text.includes(`has ${at}.`) || WAITS.test(text);
     };
     await lab.host.system.until(`action ${at} is done`, goesOn, CELL_MS);
+    await statesAreTrue(lab);
   }
   await Promise.all(lives);
   return printed;

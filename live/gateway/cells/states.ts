@@ -73,7 +73,7 @@ export class KernelStates {
     const paused = running ? suspensionNotices.linesOf(running, reader).join(' ') : '';
     if (paused !== '') return paused;
     if (awaited === 'memory') return 'an allocation waits for other notebooks to free GPU memory.';
-    return notices.reasonOf(kernel, reader);
+    return notices.explanationOf(kernel, reader);
   }
 }
 

@@ -256,6 +256,12 @@ export class WaitNotices {
     return [this.#headOf(kernel, reader), ...this.#outlookOf(kernel, reader)].join(' ');
   }
 
+  /** The same for a place that already says that the cell waits. */
+  explanationOf(kernel: LiveKernel, reader: Reader): string {
+    const { why, reason } = this.textsOf(kernel, reader);
+    return this.#waitOf(kernel, reader).lead === WAITING ? reason : why;
+  }
+
   /** The same in the forms that `KernelStatus` has, so that no client takes the text apart. */
   textsOf(kernel: LiveKernel, reader: Reader): Record<'reason' | 'why' | 'brief' | 'more', string> {
     const { lead, why, hint } = this.#waitOf(kernel, reader);

@@ -50,7 +50,7 @@ const asked = (method: string, path: string) =>
   gateway.asked.find((each) => each.method === method && each.path === path)?.body;
 
 test('the table shortens the notice of a waiting cell, and the JSON does not', async () => {
-  const reason = 'NotebookOS: waiting: no GPU is free. It may start in 5 minutes.';
+  const reason = 'waiting: no GPU is free. It may start in 5 minutes.';
   const brief = 'waiting: no GPU is free.';
   Object.assign(gateway.status.kernels[0]!.queue[1]!, { reason, brief });
   assert.match(await works(['status'], gateway.env), '1 waiting: no GPU is free, 2.5 s');

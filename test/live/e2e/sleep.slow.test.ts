@@ -44,7 +44,7 @@ testWithPart(test, missingKernel, what, async () => {
     client.close();
     await sleep();
     await system.until('no host has a log of it', () => sleeps(0));
-    assert.match(statusText(await system.status()), /asleep .* only there/);
+    assert.match(statusText(await system.status()), /hibernated .* only there/);
     const again = await system.client(id);
     // JupyterLab takes an answer only once the kernel has also said that it is idle.
     const asked = await again.ask('shell', 'inspect_request', { code: 'x', cursor_pos: 1 });

@@ -98,7 +98,7 @@ check('a cell that raises and a job that exits with 3 are shown as failed', asyn
   await activity('had a cell that failed with ValueError').and(boss.locator('.bad')).waitFor();
   await activity('failed with exit code 3').and(boss.locator('.bad')).waitFor();
   await bob.getByText('failed with exit code 3').waitFor();
-  const listed = (await printed<JobStatus[]>('jobs', '--all')).find(({ id }) => id === job.id)!;
+  const listed = (await printed<JobStatus[]>('jobs')).find(({ id }) => id === job.id)!;
   assert.equal([listed.state, listed.exitCode], ['failed', 3]);
   await site.system.until('the job has left', async () => (await agreedStates()).join() === 'Idle');
 });
@@ -162,7 +162,7 @@ check('Activity and the cells outlast the restart, and agree with cells.csv', as
     .trim()
     .split('\n')
     .map((line) => line.split(','));
-  const numbers = rows.filter((row) => row.includes(id)).map((row) => row[head!.indexOf('cell')]);
+  const numbers = rows.filter((row) => row.includes(id)).map((row) => row[head!.indexOf('cell_index')]);
   const shown = (await boss.locator('.cell summary').allInnerTexts()).reverse();
   assert.equal(
     shown.slice(0, numbers.length).map((text) => /^(\w+)\s+cell (\d+)/.exec(text)!.slice(1)),
