@@ -302,6 +302,8 @@ export interface CellRecord {
   gpuReason?: string;
   /** present if `exit()` has ended the cell, which it does only in a cell from `nbos exec` */
   hasExited?: true;
+  /** present if the outputs were not kept through a restart, because a client had received them */
+  lacksOutputs?: true;
 }
 
 /** A user's usage of each resource that has a quota (see quotas.ts), and share of the GPUs. */

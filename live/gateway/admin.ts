@@ -36,6 +36,7 @@ import { gpuReasonOf } from './cells/on-demand.ts';
 import { cellOutcome } from './cells/states.ts';
 import { loadingOf } from './cells/wait-notices.ts';
 import type { ControlPlane } from './control-plane.ts';
+import { lacksBufferedOutputs } from './delivery/cell-outputs.ts';
 import { liveUsage } from './hosts/gpu-usage.ts';
 import type { LiveHost } from './hosts/hosts.ts';
 import { noteText } from './hosts/note.ts';
@@ -676,5 +677,6 @@ function record(cell: Cell, state: CellRecord['state']): CellRecord {
   const hasExited = decision?.type === 'end' && hasCalledExit(decision.reply.content);
   const outcome = cellOutcome(cell);
   const ending = { ...(hasExited && { hasExited }), ...(outcome && { outcome }) };
-  return { cell: cell.cell, msgId: submit.msgId, count, state, ...about, ...ending };
+  const lost = lacksBufferedOutputs(cell) && !cell.stored && { lacksOutputs: true as const };
+  return { cell: cell.cell, msgId: submit.msgId, count, state, ...about, ...ending, ...lost };
 }

@@ -20,10 +20,12 @@ import { SavedFirst } from './cells/saved-first.ts';
 import { KernelStates } from './cells/states.ts';
 import { SuspensionNotices } from './cells/suspension-notices.ts';
 import { Suspensions } from './cells/suspensions.ts';
+import { UnseenResults } from './cells/unseen-results.ts';
 import { WaitNotices } from './cells/wait-notices.ts';
 import { CoreLoop } from './core-loop.ts';
 import { Delivery } from './delivery/delivery.ts';
 import { Interventions, type InterventionsFile } from './delivery/interventions.ts';
+import type { StoredCells } from './delivery/stored-cells.ts';
 import { Driver } from './driver.ts';
 import { Differences } from './hosts/differences.ts';
 import { Drains, type OnDrained } from './hosts/drains.ts';
@@ -101,6 +103,7 @@ export interface ControlPlaneOptions {
         archived?: ArchivedFile;
         homes?: HomesFile;
         interventions?: InterventionsFile;
+        cells?: StoredCells;
       }
     | undefined;
   /**
@@ -161,6 +164,7 @@ export class ControlPlane {
   readonly #suspensions: Suspensions;
   readonly #notices: Notices;
   readonly #archived: ArchivedKernels;
+  readonly #unseen: UnseenResults;
   readonly suspensionNotices: SuspensionNotices;
   readonly quotas: Quotas;
   readonly prompts: Prompts;
@@ -174,7 +178,13 @@ export class ControlPlane {
   constructor(options: ControlPlaneOptions) {
     const { links, log, limits, config, specs, files, hosts: expected } = options;
     this.limits = limits;
-    const table = new KernelTable((id) => this.#witness.removed?.(id), options.ownerOf);
+    const onRemoved = (id: string): void => {
+      options.files?.cells?.removeKernel(id);
+      this.#witness.removed?.(id);
+    };
+    const table = new KernelTable(onRemoved, options.ownerOf);
+    const unseen = new UnseenResults(options.files?.cells);
+    this.#unseen = unseen;
     this.table = table;
     const loop = new CoreLoop({
       core: Core.create(config, options.policy),
@@ -281,6 +291,7 @@ export class ControlPlane {
       interventions,
       hibernate: (kernel, force, user) => this.kernels.hibernate(kernel, force, user),
       fork: (...asked) => this.fork(...asked),
+      onSaved: (kernel) => unseen.tidy(kernel),
     });
     const isLost = (host: string): boolean => hosts.get(host)?.isLost || hosts.isRetired(host);
     const savedFirst = new SavedFirst({ ...base, delivery, isLost });
@@ -296,6 +307,7 @@ export class ControlPlane {
       proposals,
       delivery,
       savedFirst,
+      unseen,
       suspensionNotices,
       interventions,
       prompts: this.prompts,
@@ -440,6 +452,7 @@ export class ControlPlane {
     this.loop.post({ kind: 'cluster-started', site });
     this.hosts.start();
     this.#archived.recall();
+    for (const kernel of this.table) this.#unseen.recall(kernel);
     // Resume draining hosts only after the kernels are rebuilt from the hosts' reports. Until then,
     // a host that has kernels would look empty.
     void this.recovery.done.then(() => {
@@ -481,6 +494,7 @@ export class ControlPlane {
     this.waiting.close();
     this.#cellLimits.close();
     this.loop.close();
+    for (const kernel of this.table) this.#unseen.storeAll(kernel);
     // Marking the kernels as handed over ends their background retries and waits for agents.
     for (const kernel of this.table) this.lifecycle.step(kernel, { kind: 'handed-over' });
     this.lifecycle.close();

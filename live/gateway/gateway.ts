@@ -22,6 +22,7 @@ import { type HttpOptions, type HttpServer, serveHttp } from './api/serve.ts';
 import type { TakeGpus } from './cells/on-demand.ts';
 import { ControlPlane, type ControlPlaneOptions, type Witness } from './control-plane.ts';
 import { interventionsFile } from './delivery/interventions.ts';
+import { StoredCells } from './delivery/stored-cells.ts';
 import { exposed, exposedByNetwork } from './exposed.ts';
 import { twinOf } from './grants/accounts.ts';
 import { type GrantOptions, openGrants } from './grants/open-grants.ts';
@@ -249,11 +250,17 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     onHeard: (host) => controlPlane.hosts.heard(host),
     onLost: (host) => controlPlane.gone(host),
   });
+  const storedCells = new StoredCells(
+    join(data, 'gateway', 'unseen-outputs'),
+    limits.replayBytes,
+    log,
+  );
   const { controlPlane, recording }: ReturnType<typeof createControlPlane> = createControlPlane(
     options,
     config,
     limits,
     links,
+    storedCells,
     {
       users,
       locate: ofUsers.files.locate,
@@ -281,6 +288,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     controlPlane.close();
     links.close();
     await jobsClosed;
+    await storedCells.written();
     await recording.close();
   };
   const giveUp = async (error: unknown): Promise<never> => {
@@ -464,6 +472,7 @@ function createControlPlane(
   config: Config,
   limits: GatewayLimits,
   links: AgentLinks,
+  storedCells: StoredCells,
   {
     users,
     ...ofUsers
@@ -501,6 +510,7 @@ function createControlPlane(
       archived: archivedFile(folder, log),
       homes: homesFile(folder, log),
       interventions: interventionsFile(folder, log),
+      cells: storedCells,
     },
     onBroken: (error) => options.onBroken?.(error),
     hostOptions: options.hostOptions,

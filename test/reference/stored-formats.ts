@@ -84,6 +84,10 @@ const SECTIONS: Readonly<Record<string, Formats>> = {
       '`gateway/lab/`',
       "users' settings and workspaces in JupyterLab",
     ],
+    'live/gateway/delivery/stored-cells.ts': [
+      '`gateway/unseen-outputs/`',
+      'cells whose outputs no notebook may have yet',
+    ],
     'live/gateway/jobs/job-log.ts': ['`gateway/job-logs/ID/`', "a job's output, as NDJSON"],
     'live/gateway/kernels/removed.ts': ['`gateway/removed-kernels`', 'ids of deleted kernels'],
     'live/gateway/workloads/workload-list.ts': ['`workload.json`', 'one trace replay'],

@@ -100,7 +100,13 @@ export async function saveOutput(given: Arguments): Promise<void> {
   const { client, kernel } = await connectToKernel(given);
   const file = demandedText(given, 'into');
   const cells = await client.cells(kernel.id);
-  const ran = cells.filter(({ state }) => state !== 'waiting');
+  const ran = cells.filter(({ state, lacksOutputs }) => state !== 'waiting' && !lacksOutputs);
+  const gone = cells.filter(({ lacksOutputs }) => lacksOutputs).length;
+  if (gone > 0)
+    printNote(
+      given,
+      `left as in the file: ${counted(gone, 'cell')} from before a restart of the server`,
+    );
   const withOutputs = await Promise.all(
     ran.map(async (cell) => ({ ...cell, outputs: await client.outputs(kernel.id, cell.msgId) })),
   );

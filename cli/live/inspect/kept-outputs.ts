@@ -36,7 +36,7 @@ export async function readOutputs(
       throw new NbosError(
         'request-invalid',
         `the gateway knows no cell ${id} of this kernel`,
-        "It keeps the outputs of a kernel's last 64 cells, until it restarts.",
+        "It keeps the outputs of a kernel's last 64 cells.",
       );
     const outputs = (await client.outputs(kernel, id)) as readonly NotebookOutput[];
     seen.length = Math.min(seen.length, outputs.length);

@@ -43,6 +43,7 @@ import { SharingTerms } from './sharing-terms.ts';
 import { cellOutcome } from './states.ts';
 import { abortOf, type CellEffect, type CellEvent, INTERRUPTED, step } from './step.ts';
 import type { SuspensionNotices } from './suspension-notices.ts';
+import type { UnseenResults } from './unseen-results.ts';
 import type { WaitNotices } from './wait-notices.ts';
 
 /** The components through which `Cells` schedules, logs and answers cells. */
@@ -58,6 +59,7 @@ export interface CellsOptions
   suspensionNotices: SuspensionNotices;
   prompts: Prompts;
   savedFirst: SavedFirst;
+  unseen: UnseenResults;
   allowance: Allowance;
   /** Called with the outcome of each cell of a notebook. */
   onEnded: (session: number, cell: number, outcome: Outcome) => void;
@@ -253,6 +255,7 @@ export class Cells {
     if (kernel.running === undefined) kernel.routing.closePrompt();
     sendReply(delivery, kernel, cell);
     delivery.replied(kernel, kernel.executor);
+    this.#options.unseen.answered(kernel, cell);
   }
 
   /**

@@ -295,5 +295,6 @@ export function decidedCell(
     count,
     executor: kernel.executor,
     decidedAt: at ?? 0,
+    isInherited: true,
   });
 }

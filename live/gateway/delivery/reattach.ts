@@ -7,6 +7,7 @@ import { type Cell, isUnstarted } from '../kernels/cell.ts';
 import { cellTitle } from '../kernels/detached.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 import { isInNotebook, isInteractive, sourceOf } from '../kernels/request.ts';
+import { outputsOf } from './cell-outputs.ts';
 
 /** What a reloaded or reopened notebook is told about the cells that an earlier page started. */
 
@@ -43,7 +44,7 @@ export function followersWith({ cells, meta }: LiveKernel, session = ''): string
 export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | undefined {
   const cell = [...kernel.line.known.values()].find(({ submit }) => submit.msgId === msgId);
   if (cell === undefined) return undefined;
-  const messages = kernel.audience.replay.outputsOf(cell.cell).messages();
+  const messages = outputsOf(kernel, cell).messages();
   const loss = cell.attempt > 0 && cell.decision?.type === 'abort' ? cell.decision : undefined;
   if (loss !== undefined && messages.at(-1)?.type !== 'error') {
     const text = `\n${signed(`this cell was lost, because ${loss.entry.message}.`)}\n`;
@@ -51,7 +52,7 @@ export function cellOutputs(kernel: LiveKernel, msgId: string): CellOutputs | un
   }
   const count = cell.attempt > 0 ? cell.count : null;
   const isOver = cell.state === 'answered';
-  const lacksStart = isOver && loss !== undefined && !cell.inputShown;
+  const lacksStart = isOver && loss !== undefined && !cell.inputShown && !cell.stored;
   return { isOver, count, messages, ...(lacksStart && { lacksStart }) };
 }
 

@@ -5,6 +5,7 @@ import type { JupyterMessage } from '../../jupyter/message.ts';
 import { streamNote } from '../../jupyter/notes.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
+import { outputsOf } from './cell-outputs.ts';
 
 /** For each cell, the number of the latest cell that redisplayed it with `nbos.output()`. */
 const shownUnder = new WeakMap<Cell, number>();
@@ -25,7 +26,7 @@ export function shownAgain(
   if (by <= (shownUnder.get(cell) ?? -1))
     return [note(`the output of cell ${count} is shown above.`)];
   shownUnder.set(cell, by);
-  const outputs = kernel.audience.replay.outputsOf(cell.cell).outputs();
+  const outputs = outputsOf(kernel, cell).outputs();
   if (outputs.length === 0) return [note(`cell ${count} had no output.`)];
   return outputs.map((output) => messageFor(kernel, output, asked.parent));
 }

@@ -12,6 +12,7 @@ import type { Allowance } from '../cells/allowance.ts';
 import type { Cells } from '../cells/cells.ts';
 import type { SavedFirst } from '../cells/saved-first.ts';
 import { statusMessage } from '../delivery/answers.ts';
+import { outputsOf } from '../delivery/cell-outputs.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import { type Interventions, isIntervention } from '../delivery/interventions.ts';
 import { specForImage, withOwnSpecs } from '../grants/environments.ts';
@@ -713,7 +714,7 @@ export class Kernels implements KernelService {
     const kernel = this.#known(id);
     const cell = [...kernel.line.known.values()].find(({ submit }) => submit.msgId === msgId);
     if (cell === undefined) return undefined;
-    const folded = kernel.audience.replay.outputsOf(cell.cell);
+    const folded = outputsOf(kernel, cell);
     return forFile ? folded.outputsForFile() : folded.outputs();
   }
 }

@@ -40,6 +40,8 @@ export interface NotebookRequestsOptions
   interventions: Interventions;
   hibernate: (kernel: LiveKernel, force: boolean, by: User) => Promise<void>;
   fork: (kernel: LiveKernel, user: User, request: ForkRequest) => Promise<ForkAnswer>;
+  /** Called when a page has saved its notebook, with the outputs of some cells. */
+  onSaved: (kernel: LiveKernel) => void;
 }
 
 export const FORK = z.strictObject({
@@ -262,10 +264,11 @@ function reattach(
   { client }: ClientLink,
   header: Uint8Array,
   request: Request,
-  { notifyLifecycle }: Uses<'notifyLifecycle'>,
+  { notifyLifecycle, onSaved }: NotebookRequestsOptions,
 ) {
   for (const cell of kernel.line.decided.values())
     if (cell.cell < (request.saved ?? 0)) cell.outputs = 'saved';
+  if (request.saved !== undefined) onSaved(kernel);
   if (request.outputs !== undefined) {
     const outputs = cellOutputs(kernel, request.outputs);
     if (outputs === undefined)

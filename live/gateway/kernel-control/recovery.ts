@@ -12,6 +12,7 @@ import { startedAtOf, submittedAtOf } from '../cells/core-terms.ts';
 import { decidedCell, type Reconciler } from '../cells/reconcile.ts';
 import { rememberAs } from '../cells/replies.ts';
 import { BEHIND_FAILURE } from '../cells/step.ts';
+import type { UnseenResults } from '../cells/unseen-results.ts';
 import type { Delivery } from '../delivery/delivery.ts';
 import type { LiveHost } from '../hosts/hosts.ts';
 import type { Pools } from '../hosts/prewarm-pools.ts';
@@ -32,6 +33,7 @@ export interface RecoveryOptions
   pools: Pools;
   reconciler: Reconciler;
   delivery: Delivery;
+  unseen: UnseenResults;
   archived: ArchivedKernels;
   homes: Homes;
   lifecycle: LifecycleRunner;
@@ -259,6 +261,7 @@ export class Recovery {
       if (isUnreported) {
         delivery.takeOver(kernel, [report]);
         this.#takeDecided(kernel, report, report.outputs.replied);
+        this.#options.unseen.recall(kernel);
       }
       reconciler.take(kernel, report);
       delivery.catchUp(kernel, host, report);
@@ -313,6 +316,7 @@ export class Recovery {
     const kernel = kernelOf(stored, table.newSession(), 'unreported');
     table.add(kernel);
     onNamed(kernel);
+    this.#options.unseen.recall(kernel);
     log.warn({ kernel: kernel.id }, 'no host has the log of a kernel: it returns from the store');
     const { need, gpuType, replicas } = kernel.meta;
     const { session } = kernel;
@@ -334,6 +338,7 @@ export class Recovery {
       const failed = failedCell(best, kernel, replied);
       for (const open of best.open.toSorted((a, b) => a.submit.cell - b.submit.cell))
         this.#takeOpen(kernel, open, open.isStopped ?? open.submit.cell > failed);
+      this.#options.unseen.recall(kernel);
     } finally {
       lifecycle.step(kernel, { kind: 'adoption-ended', reports });
     }
@@ -376,7 +381,11 @@ export class Recovery {
     const { cells, loop, lifecycle } = this.#options;
     const { submit, attempt, executor, devices, count } = open;
     const cell = newCell(submit, undefined);
-    Object.assign(cell, { state: 'accepted', count, devices });
+    Object.assign(
+      cell,
+      { state: 'accepted', count, devices },
+      attempt > 0 && { isInherited: true },
+    );
     kernel.line.add(cell);
     kernel.audience.expect(submit.session);
     if (attempt === 0) {

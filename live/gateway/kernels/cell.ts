@@ -1,4 +1,5 @@
 import { type ResourceVector, ZERO } from '../../../core/state/resources.ts';
+import type { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
 import type { AbortReason, SubmitEntry } from '../../log/entries.ts';
 import type { GracePeriod } from '../../log/grace-period.ts';
 import type { AppliedEntry } from '../../wire/messages.ts';
@@ -123,6 +124,10 @@ export interface Cell {
    * reached any browser page. `saved`: the notebook's file has the outputs.
    */
   outputs: 'sent' | 'missed' | 'saved';
+  /** the cell had begun under an earlier gateway, whose buffered outputs are gone */
+  isInherited?: true;
+  /** what an earlier gateway has left on disk; `isOver` if those are all of the cell's outputs */
+  stored?: { isOver: boolean; outputs(): FoldedOutputs | undefined };
   /**
    * How long the cell was suspended under earlier gateways: in total (`suspendedMs`), and in the
    * suspension that was under way when this gateway took over (`suspensionMs`).

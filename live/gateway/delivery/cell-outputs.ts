@@ -1,0 +1,24 @@
+import { FoldedOutputs } from '../../jupyter/folded-outputs.ts';
+import { noteContent } from '../../jupyter/notes.ts';
+import type { Cell } from '../kernels/cell.ts';
+import type { LiveKernel } from '../kernels/kernel.ts';
+
+const NOT_KEPT = "this cell's earlier output was not kept when the server restarted.";
+
+/** Whether the cell has run under an earlier gateway, and no host has sent its outputs again. */
+export function lacksBufferedOutputs({ isInherited, attempt, inputShown, state }: Cell): boolean {
+  return isInherited === true && attempt > 0 && !inputShown && state === 'answered';
+}
+
+/** A cell's outputs so far, as a notebook shows them. A note stands for those that are gone. */
+export function outputsOf(kernel: LiveKernel, cell: Cell): FoldedOutputs {
+  const { replay } = kernel.audience;
+  if (!lacksBufferedOutputs(cell) && !cell.stored?.isOver) return replay.outputsOf(cell.cell);
+  const stored = cell.stored?.outputs();
+  if (stored !== undefined && cell.stored!.isOver) return stored;
+  const outputs = stored ?? new FoldedOutputs();
+  if (stored === undefined) outputs.addOutput('stream', noteContent(NOT_KEPT), 'output-lost');
+  for (const { type, content, note } of replay.outputsOf(cell.cell).messages())
+    outputs.addOutput(type, content, note);
+  return outputs;
+}
