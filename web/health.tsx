@@ -1,6 +1,7 @@
+import type { SystemStatus } from '../live/api/admin-types.ts';
 import { memoryTotals } from '../core/gpus/usage.ts';
 import { countStates, isHeldUp } from '../core/status/notebook-state.ts';
-import { totalsOf } from '../core/status/words.ts';
+import { STATE_WORDS, totalsOf } from '../core/status/words.ts';
 import { type FullDisk, fullDiskText } from '../live/api/disks.ts';
 import type { NamedUsage } from '../live/api/gpu-usage.ts';
 import { sizeText } from './gpu-bars.tsx';
@@ -22,6 +23,8 @@ interface HealthProps {
   problems: readonly Fault[];
   /** the waiting jobs that have no row among `notebooks` */
   unlistedJobs: number;
+  /** the present counts of all users' notebooks, if the table has only this user's */
+  ofAllUsers: SystemStatus['totals'];
   /** true if the run has recorded only its totals, so that there are no rows to count */
   lacksRows: boolean;
   /** true if the page shows a past moment; faults and advice are then omitted */
@@ -39,6 +42,7 @@ export function Health({
   fullDisks,
   problems,
   unlistedJobs,
+  ofAllUsers,
   lacksRows,
   isPast,
   isStale,
@@ -81,6 +85,11 @@ export function Health({
             hosts in service
           </li>
         </ul>
+      )}
+      {ofAllUsers && !isPast && (
+        <p class="help">
+          The counts above are of your own notebooks and jobs. All users together: {ofAllUsers.running} {STATE_WORDS.running}, {ofAllUsers.waiting} {STATE_WORDS.waiting}.
+        </p>
       )}
     </section>
   );

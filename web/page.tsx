@@ -113,6 +113,7 @@ export function Page() {
             fullDisks={status.value?.fullDisks ?? []}
             problems={status.value?.problems ?? []}
             unlistedJobs={told?.unlistedJobs ?? 0}
+            ofAllUsers={isAdmin ? undefined : told?.totals}
             lacksRows={now?.unrecorded.includes('notebooks') === true}
             isPast={isPast}
             isStale={wrong !== ''}

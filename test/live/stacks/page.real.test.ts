@@ -109,7 +109,8 @@ testWithPart(
       await other.getByLabel(/GPU \d of h\d: another user, running/).waitFor();
       await page.getByText('What if', { exact: true }).waitFor();
       assert.is(await other.getByText('What if', { exact: true }).count(), 0);
-      await other.getByText('1 running', { exact: true }).waitFor();
+      await other.getByText('0 running', { exact: true }).waitFor();
+      await other.getByText('All users together: 1 running').waitFor();
       assert.not.match(await other.content(), /train/);
       await answer();
       await other.setViewportSize({ width: 390, height: 844 });
