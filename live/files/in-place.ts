@@ -9,14 +9,13 @@ import {
   isWritable,
   KEEP_PRIVATE,
   type Named,
-  partName,
   piecesOf,
   replace,
   sameRightsAs,
   withFile,
 } from './named-files.ts';
 import { OpenFolder } from './open-folder.ts';
-import { syncFolder } from './write-whole.ts';
+import { partName, syncFolder } from './write-whole.ts';
 
 /**
  * How the gateway and `nbos exec` read and change users' files. A notebook is locked meanwhile, and

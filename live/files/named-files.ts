@@ -1,10 +1,9 @@
 import { type StdioOptions, spawn } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
 import { constants, type Stats } from 'node:fs';
 import { access, type FileHandle, open, rename, rm } from 'node:fs/promises';
 import { succeeds } from '../async/succeeds.ts';
 import type { OpenFolder } from './open-folder.ts';
-import { syncFolder } from './write-whole.ts';
+import { partName, syncFolder } from './write-whole.ts';
 
 /** File operations relative to open folder handles. A kernel may change the files at any time. */
 
@@ -58,11 +57,6 @@ export async function fill(file: FileHandle, content: Content): Promise<void> {
 
 export function isWritable({ folder, name }: Named): Promise<boolean> {
   return succeeds(access(name === '' ? folder.here : folder.rawAt(name), W_OK));
-}
-
-/** A random hidden name, so that nobody can plant a symbolic link there in advance. */
-export function partName(): string {
-  return `.nbos-${randomBytes(6).toString('hex')}.part`;
 }
 
 /** Sets the permissions of a new file, which has mode 600 until then. */

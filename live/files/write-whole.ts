@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import { link, open, rename, rm } from 'node:fs/promises';
+import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { AtomicFile, runAsync } from '../../traces/files/atomic-file.ts';
 import { withReserve } from './disk-reserve.ts';
 
 export interface WriteOptions {
@@ -16,7 +17,7 @@ export async function writeWhole(
   content: string | Uint8Array,
   options: WriteOptions = {},
 ): Promise<void> {
-  await withReserve(path, () => written(path, content, options, (part) => rename(part, path)));
+  await withReserve(path, () => written(path, content, options, 'rename'));
 }
 
 /** Creates a file atomically. Returns false, and changes nothing, if it already exists. */
@@ -25,37 +26,32 @@ export async function writeFirst(
   content: string | Uint8Array,
   options: WriteOptions = {},
 ): Promise<boolean> {
-  let isNew = true;
-  await written(path, content, options, (part) =>
-    link(part, path).catch((error: NodeJS.ErrnoException) => {
-      if (error.code !== 'EEXIST') throw error;
-      isNew = false;
-    }),
-  );
-  return isNew;
+  try {
+    await written(path, content, options, 'link');
+    return true;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
+    // The caller will rely on the other writer's file, which that writer may not have synced yet.
+    if (options.durable !== false) await syncFolder(dirname(path));
+    return false;
+  }
 }
 
-/** Writes a temporary file with an unguessable name, and calls `name` to move it into place. */
+/** A random hidden name, so that nobody can plant a symbolic link there in advance. */
+export function partName(): string {
+  return `.nbos-${randomBytes(6).toString('hex')}.part`;
+}
+
 async function written(
   path: string,
   content: string | Uint8Array,
   { mode = 0o600, durable = true }: WriteOptions,
-  name: (part: string) => Promise<void>,
+  by: 'rename' | 'link',
 ): Promise<void> {
-  const part = join(dirname(path), `.nbos-${randomBytes(6).toString('hex')}.part`);
-  try {
-    const file = await open(part, 'wx', mode);
-    try {
-      await file.chmod(mode);
-      await file.writeFile(content);
-      if (durable) await file.sync();
-    } finally {
-      await file.close();
-    }
-    await name(part);
-  } finally {
-    await rm(part, { force: true });
-  }
+  const file = new AtomicFile(join(dirname(path), partName()));
+  await runAsync(file.open(mode));
+  await runAsync(file.write(content));
+  await runAsync(file.finish(path, { by, durable }));
   if (durable) await syncFolder(dirname(path));
 }
 

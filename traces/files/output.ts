@@ -1,15 +1,7 @@
-import {
-  closeSync,
-  fstatSync,
-  mkdirSync,
-  openSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeSync,
-} from 'node:fs';
+import { mkdirSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { NbosError } from '../../core/errors.ts';
+import { AtomicFile, runSync, type Steps } from './atomic-file.ts';
 
 let temporaries = 0;
 
@@ -82,54 +74,44 @@ function makeEach(path: string, mode: number): void {
  */
 export class OutputFile {
   readonly path: string;
-  readonly #temporary: string;
-  #fd = -1;
+  readonly #file: AtomicFile;
+  #size = 0;
 
   /** @throws NbosError file-unwritable */
   constructor(path: string) {
     this.path = path;
-    this.#temporary = temporaryName(path);
+    this.#file = new AtomicFile(temporaryName(path));
     makeFolder(dirname(path));
-    try {
-      this.#fd = openSync(this.#temporary, 'wx');
-    } catch (error) {
-      throw unwritable(path, error);
-    }
+    this.#run(this.#file.open());
   }
 
   /** @throws NbosError file-unwritable, after removing the temporary file */
   write(bytes: Uint8Array): void {
-    try {
-      for (let at = 0; at < bytes.length; ) at += writeSync(this.#fd, bytes, at);
-    } catch (error) {
-      this.abort();
-      throw unwritable(this.path, error);
-    }
+    this.#run(this.#file.write(bytes));
+    this.#size += bytes.length;
   }
 
   /** Bytes written so far. */
   get size(): number {
-    return fstatSync(this.#fd).size;
+    return this.#size;
   }
 
   /** @throws NbosError file-unwritable, after removing the temporary file */
   close(): void {
-    try {
-      const fd = this.#fd;
-      this.#fd = -1;
-      closeSync(fd);
-      renameSync(this.#temporary, this.path);
-    } catch (error) {
-      this.abort();
-      throw unwritable(this.path, error);
-    }
+    this.#run(this.#file.finish(this.path, { by: 'rename', durable: false }));
   }
 
   /** Discards the temporary file. Safe to call at any time, and more than once. */
   abort(): void {
-    if (this.#fd >= 0) closeSync(this.#fd);
-    this.#fd = -1;
-    rmSync(this.#temporary, { force: true });
+    runSync(this.#file.discard());
+  }
+
+  #run(steps: Steps): void {
+    try {
+      runSync(steps);
+    } catch (error) {
+      throw unwritable(this.path, error);
+    }
   }
 }
 

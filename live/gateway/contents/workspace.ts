@@ -12,7 +12,6 @@ import {
   isWritable,
   KEEP_PRIVATE,
   type Named,
-  partName,
   piecesOf,
   readAll,
   replace,
@@ -21,6 +20,7 @@ import {
   withFile,
 } from '../../files/named-files.ts';
 import type { OpenFolder } from '../../files/open-folder.ts';
+import { partName } from '../../files/write-whole.ts';
 import { Refusal } from '../http/responses.ts';
 import { type Member, membersOf, readMember } from './archive-members.ts';
 import { atCheckpoint, checkpointTime, makeCheckpointFolder } from './checkpoints.ts';
