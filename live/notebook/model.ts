@@ -74,3 +74,21 @@ export function splitTexts(cells: unknown): void {
 export function joinTexts(cells: unknown): void {
   changeTexts(cells, (text) => (Array.isArray(text) ? text.join('') : text));
 }
+
+/** The start of nbformat's schema: the mistakes for which clients cannot show a notebook. */
+export function faultOf({
+  nbformat,
+  metadata,
+  cells,
+}: Partial<Record<keyof Notebook, unknown>>): string {
+  if (nbformat !== 4) return 'nbformat is not 4';
+  if (!isObject(metadata) || !Array.isArray(cells)) return 'it needs metadata and a list of cells';
+  const isValid = (cell: unknown): boolean =>
+    isObject(cell) &&
+    ['code', 'markdown', 'raw'].includes(cell['cell_type'] as string) &&
+    isObject(cell['metadata']) &&
+    [cell['source']].flat().every((line) => typeof line === 'string') &&
+    (cell['cell_type'] !== 'code' || Array.isArray(cell['outputs']));
+  const at = cells.findIndex((cell) => !isValid(cell));
+  return at === -1 ? '' : `cell ${at + 1} lacks a known cell_type, metadata, source or outputs`;
+}

@@ -2,6 +2,7 @@ import { addIndicator, kernelOf } from './indicator.ts';
 import type { Application, FileBrowser, Lab, Launcher, MainMenu } from './jupyterlab.ts';
 import { addServedCommands } from './served/commands.ts';
 import { waitingExecutor } from './served/early-cells.ts';
+import { followFiles } from './served/merging/follow-files.ts';
 import { explainMissingRenderers } from './served/missing-renderers.ts';
 import { STYLE } from './style.ts';
 import { addRestoreCommand } from './variables.ts';
@@ -75,7 +76,13 @@ function servedPluginsOf(lab: Lab): object[] {
     autoStart: true,
     activate: () => explainMissingRenderers(lab),
   };
-  return [commands, executor, connectionLost, renderers];
+  const merging = {
+    id: 'notebookos:merging',
+    description: "Shows others' changes to a notebook's file in its open tab.",
+    autoStart: true,
+    activate: (app: Application) => followFiles(lab, app),
+  };
+  return [commands, merging, executor, connectionLost, renderers];
 }
 
 async function load(packages: readonly string[]): Promise<Lab> {

@@ -4,6 +4,7 @@ import { checkParsable, fitsIndented, type JsonSize, tooLarge } from '../../note
 import { mergeNotebooks } from '../../notebook/merge.ts';
 import {
   completeCells,
+  faultOf,
   isObject,
   joinTexts,
   MINOR_WITH_IDS,
@@ -237,18 +238,4 @@ function isSafe({ metadata, outputs }: { metadata: Fields; outputs?: unknown }):
     metadata['trusted'] === true ||
     objectsIn(outputs).every(({ output_type: type }) => type === 'stream' || type === 'error')
   );
-}
-
-/** The start of nbformat's schema: the mistakes for which clients cannot show a notebook. */
-function faultOf({ nbformat, metadata, cells }: Fields): string {
-  if (nbformat !== 4) return 'nbformat is not 4';
-  if (!isObject(metadata) || !Array.isArray(cells)) return 'it needs metadata and a list of cells';
-  const isValid = (cell: unknown): boolean =>
-    isObject(cell) &&
-    ['code', 'markdown', 'raw'].includes(cell['cell_type'] as string) &&
-    isObject(cell['metadata']) &&
-    [cell['source']].flat().every((line) => typeof line === 'string') &&
-    (cell['cell_type'] !== 'code' || Array.isArray(cell['outputs']));
-  const at = cells.findIndex((cell) => !isValid(cell));
-  return at === -1 ? '' : `cell ${at + 1} lacks a known cell_type, metadata, source or outputs`;
 }

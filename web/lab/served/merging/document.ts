@@ -1,0 +1,50 @@
+import type { Cell, Notebook } from '../../../../live/notebook/model.ts';
+import type { Signal } from '../../jupyterlab.ts';
+
+/** The parts of JupyterLab's document model and contents service that merging uses. */
+
+export interface CellModel {
+  readonly id: string;
+  trusted: boolean;
+  readonly executionState?: 'running' | 'idle';
+  readonly sharedModel: {
+    execution_count: number | null;
+    updateSource(start: number, end: number, text: string): void;
+    setOutputs(outputs: unknown[]): void;
+    setMetadata(metadata: object): void;
+    setAttachments(attachments: unknown): void;
+  };
+}
+
+export interface NotebookModel {
+  dirty: boolean;
+  readonly cells: Iterable<CellModel>;
+  readonly sharedModel: {
+    transact(change: () => void, isUndoable: boolean): void;
+    insertCell(at: number, cell: Cell): void;
+    deleteCell(at: number): void;
+    setMetadata(metadata: object): void;
+  };
+  toJSON(): Notebook;
+  fromJSON(notebook: Notebook): void;
+}
+
+/** An open file. All views of one notebook share it. */
+export interface DocumentContext {
+  readonly path: string;
+  readonly model: NotebookModel;
+  readonly contentsModel: { hash?: string } | null;
+  readonly disposed: Signal;
+}
+
+export interface FileModel {
+  content: Notebook;
+  hash?: string | undefined;
+  last_modified: string;
+  size: number;
+}
+
+export interface Contents {
+  get(path: string, options?: Record<string, unknown>): Promise<FileModel>;
+  save(path: string, options?: Record<string, unknown>): Promise<FileModel>;
+}
