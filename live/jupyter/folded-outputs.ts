@@ -20,6 +20,15 @@ export type NotebookOutput =
     }
   | { output_type: 'error'; ename: string; evalue: string; traceback: string[] };
 
+/**
+ * An output with its display id, which no file stores. The type `update_display_data` stands for an
+ * update of an earlier cell's display.
+ */
+export type OutputForFile = (
+  | NotebookOutput
+  | { output_type: 'update_display_data'; data: object; metadata: object }
+) & { display_id?: string };
+
 interface Shown {
   output: NotebookOutput;
   displayId: string;
@@ -59,6 +68,8 @@ export class FoldedOutputs {
   #shown: Shown[] = [];
   /** The latest update_display_data message not yet applied to the outputs, by display id. */
   readonly #updates = new Map<string, Update>();
+  /** the ids of the updates since the last clear_output */
+  readonly #sinceClear = new Set<string>();
   #updateBytes = 0;
   #clearOnNext = false;
   #bytes = 0;
@@ -123,6 +134,7 @@ export class FoldedOutputs {
     const bytes = sizeOf(data) + sizeOf(metadata);
     this.#updateBytes += bytes - (this.#updates.get(id)?.bytes ?? -id.length);
     this.#updates.set(id, { data, metadata, bytes, shownBefore: this.#shown.length });
+    this.#sinceClear.add(id);
   }
 
   /**
@@ -130,10 +142,12 @@ export class FoldedOutputs {
    * update could take minutes.
    */
   #applyUpdates(): void {
+    const applied = new Set<string>();
     for (const [at, shown] of this.#shown.entries()) {
       const update = this.#updates.get(shown.displayId);
       if (update === undefined || at >= update.shownBefore || !('data' in shown.output)) continue;
       const { data, metadata, bytes } = update;
+      applied.add(shown.displayId);
       // Check the size limit for each display: one update may change thousands of displays, and
       // each counts as a full copy of the data.
       const more = bytes - shown.bytes;
@@ -144,8 +158,10 @@ export class FoldedOutputs {
       this.#bytes += more;
       Object.assign(shown, { bytes, output: { ...shown.output, data, metadata } });
     }
-    this.#updates.clear();
-    this.#updateBytes = 0;
+    for (const id of applied) {
+      this.#updateBytes -= this.#updates.get(id)!.bytes + id.length;
+      this.#updates.delete(id);
+    }
   }
 
   /** The outputs so far, oldest first. */
@@ -165,10 +181,17 @@ export class FoldedOutputs {
    * The outputs that belong in a notebook file. Notes concern a single run, so they are left out,
    * except those which stand for lost output.
    */
-  outputsForFile(): NotebookOutput[] {
-    return this.outputs().filter(
-      (_, at) => (this.#shown[at]?.note ?? 'output-lost') === 'output-lost',
+  outputsForFile(): OutputForFile[] {
+    const outputs = this.outputs().flatMap((output, at): OutputForFile | never[] => {
+      const { note = 'output-lost', displayId = '' } = this.#shown[at] ?? {};
+      if (note !== 'output-lost') return [];
+      return displayId === '' ? output : { ...output, display_id: displayId };
+    });
+    const updates = [...this.#updates].map(
+      ([display_id, { data, metadata }]) =>
+        ({ output_type: 'update_display_data', data, metadata, display_id }) as const,
     );
+    return [...updates, ...outputs];
   }
 
   /** An estimate of the memory that the outputs take. */
@@ -196,7 +219,10 @@ export class FoldedOutputs {
 
   copy(): FoldedOutputs {
     const copy = new FoldedOutputs();
-    for (const { type, content, note } of this.messages()) copy.addOutput(type, content, note);
+    const messages = this.messages();
+    for (const [display_id, { data, metadata }] of this.#updates)
+      copy.update({ data, metadata, transient: { display_id } });
+    for (const { type, content, note } of messages) copy.addOutput(type, content, note);
     for (const id of this.#taking) copy.#taking.add(id);
     copy.#bars = this.#bars.copy();
     return copy;
@@ -205,8 +231,10 @@ export class FoldedOutputs {
   #clear(): void {
     this.#clearOnNext = false;
     this.#shown = [];
-    this.#updates.clear();
-    this.#updateBytes = 0;
+    // The updates still concern the displays of earlier cells.
+    for (const id of this.#sinceClear)
+      Object.assign(this.#updates.get(id) ?? {}, { shownBefore: 0 });
+    this.#sinceClear.clear();
     this.#bytes = 0;
     this.#leftOut = 0;
   }

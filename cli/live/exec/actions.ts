@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { text as readAll } from 'node:stream/consumers';
 import { NbosError } from '../../../core/errors.ts';
+import { succeeds } from '../../../live/async/succeeds.ts';
 import { signed } from '../../../live/jupyter/notes.ts';
 import {
   type Arguments,
@@ -16,7 +17,6 @@ import { CellPrinter } from './cell-printer.ts';
 import { CellQueue } from './cell-queue.ts';
 import { CellRunner, logsCommand, type Result, resultOf } from './cell-runner.ts';
 import { type ChosenCell, choiceOf } from './chosen-cells.ts';
-import { namedNotebook } from './named-notebook.ts';
 import { kernelOf } from './notebook-kernel.ts';
 import { NotebookWriter } from './notebook-writer.ts';
 
@@ -60,25 +60,32 @@ export async function execCode(given: Arguments): Promise<void> {
   const writes = choice !== undefined || isSet(given, 'append');
   const writer = new NotebookWriter(client, kernel, isFile(name) ? name : undefined, onNote);
   if (writes) await writer.catchUp();
-  const file = namedNotebook(client, name, onNote);
+  const file = writer.open(name);
   // Read the notebook now, so that a damaged file is rejected before any code runs.
   const notebook = writes ? await file.read() : undefined;
   const queue = choice === undefined ? undefined : new CellQueue(file, notebook!, choice, onNote);
   let cell: ChosenCell | undefined = queue ? queue.take() : { code };
-  if (cell === undefined) printer.note(`--cells ${choice}: ${name} has no code there.`);
+  if (cell === undefined) printer.note(`--cells ${choice}: ${name} has no code to run there.`);
   const run = new CellRunner({ given, client, kernel, printer, writer, writes });
   const results: (Result & { cell: number | undefined })[] = [];
   let stop = '';
-  for (; cell !== undefined; cell = queue?.take()) {
-    if (results.length > 0) printer.nextCell();
-    const result = await run.run(cell, results.length === 0 ? firstId : newCellId());
-    results.push({ ...result, cell: cell.place && cell.place.at + 1 });
-    await queue?.reread();
-    const goesOn = result.state === 'ok' || (result.state === 'error' && cell.mayFail);
-    if (goesOn && !result.hasExited && !run.isInterrupted) continue;
-    stop = stopText(name, cell, result, queue?.rest ?? []);
-    break;
+  try {
+    for (; cell !== undefined; cell = queue?.take()) {
+      if (results.length > 0) printer.nextCell();
+      const result = await run.run(cell, results.length === 0 ? firstId : newCellId());
+      results.push({ ...result, cell: cell.place && cell.place.at + 1 });
+      await queue?.reread();
+      const goesOn = result.state === 'ok' || (result.state === 'error' && cell.mayFail);
+      if (goesOn && !result.hasExited && !run.isInterrupted) continue;
+      stop = stopText(name, cell, result, queue?.rest ?? []);
+      break;
+    }
+  } catch (error) {
+    // The earlier cells' outputs belong in the file, but the first error is the one to report.
+    await succeeds(run.finish());
+    throw error;
   }
+  await run.finish();
   const last = results.at(-1) ?? { id: firstId, state: 'ok', count: 0 };
   const isComplete = choice !== undefined && stop === '';
   const ran = choice && results.map(({ cell, id, state, count }) => ({ cell, id, state, count }));

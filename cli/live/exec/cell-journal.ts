@@ -30,6 +30,20 @@ export interface Journal {
   appended: AppendedEntry[];
   /** for each undo: its own execution count, and the execution count whose state it restored */
   undos: { count: number; to: number }[];
+  /** the outputs in the notebook that a later cell may update */
+  displays?: DisplayEntry[];
+  /** whether the user was told to run `jupyter trust` */
+  hasAdvisedTrust?: boolean;
+}
+
+export interface DisplayEntry {
+  /** Jupyter's display id */
+  id: string;
+  /** the execution count and a hash of the source of the cell that shows the display */
+  count: number;
+  codeHash: string;
+  /** the display's index among the cell's outputs */
+  at: number;
 }
 
 export interface SentEntry {
@@ -51,9 +65,13 @@ export interface AppendedEntry {
    * for example when an undo is reverted.
    */
   outside?: NotebookCell | undefined;
+  /** whether `outside` was stored without its outputs, which the gateway may still have */
+  lacksOutputs?: boolean | undefined;
 }
 
 const MAX_ENTRIES = 1_000;
+/** Most characters of outputs in a journal, which every command reads and writes. */
+const MAX_OUTPUT_CHARS = 250_000;
 /** Journals older than this are deleted. An unused kernel's undo history expires sooner. */
 const MAX_AGE_MS = 90 * 86_400_000;
 const MAX_LOCK_MS = 150_000;
@@ -115,8 +133,7 @@ async function lockJournal(kernel: string): Promise<[string, () => Promise<void>
 }
 
 /**
- * Locks a kernel's journal, lets `use` change it, and saves it even if `use` fails. The lock also
- * keeps concurrent commands from overwriting each other's changes to the notebook.
+ * Locks a kernel's journal, lets `use` change it, and saves it even if `use` fails.
  * @throws NbosError file-unwritable, file-corrupt, data-locked
  */
 export async function withJournal(
@@ -129,12 +146,24 @@ export async function withJournal(
     try {
       await use(journal);
     } finally {
-      for (const list of [journal.sent, journal.appended, journal.undos])
+      for (const list of [journal.sent, journal.appended, journal.undos, journal.displays ?? []])
         list.splice(0, list.length - MAX_ENTRIES);
+      dropLargeOutputs(journal);
       writeWholeFile(path, JSON.stringify(journal));
     }
   } finally {
     await unlock();
+  }
+}
+
+/** Keeps the outputs of the latest cells that fit. */
+function dropLargeOutputs({ appended }: Journal): void {
+  let room = MAX_OUTPUT_CHARS;
+  for (const entry of appended.toReversed()) {
+    if (!entry.outside?.outputs?.length) continue;
+    const chars = JSON.stringify(entry.outside.outputs).length;
+    if (chars <= room) room -= chars;
+    else Object.assign(entry, { outside: { ...entry.outside, outputs: [] }, lacksOutputs: true });
   }
 }
 

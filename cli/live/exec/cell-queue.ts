@@ -33,8 +33,13 @@ export class CellQueue {
 
   take(): ChosenCell | undefined {
     const cell = this.rest.shift();
-    if (cell !== undefined) this.#taken.push(cell);
-    return cell;
+    if (cell === undefined) return undefined;
+    this.#taken.push(cell);
+    if (!cell.isSkipped) return cell;
+    this.#note(
+      `cell ${cell.place!.at + 1} of ${this.#file.name} has the tag skip-execution: skipped.`,
+    );
+    return this.take();
   }
 
   /** Reads the notebook again and applies any edits to the queue. Call after each cell. */
@@ -68,7 +73,9 @@ export class CellQueue {
     const chosen = this.#isAll
       ? this.#known
       : this.#known.filter((cell) => planned.some((each) => find(each, this.#known) === cell));
-    const missed = chosen.filter((cell) => !planned.some((each) => isSameCode(each, cell)));
+    const missed = chosen.filter(
+      (cell) => !cell.isSkipped && !planned.some((each) => isSameCode(each, cell)),
+    );
     if (missed.length > 0)
       this.#note(
         `${this.#file.name} has code that was saved after its turn. Not run: --cells ${choiceOf(missed)}`,

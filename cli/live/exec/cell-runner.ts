@@ -3,6 +3,7 @@ import type { AdminClient } from '../../../live/client/admin-client.ts';
 import { historyCommandOf } from '../../../live/log/history-command.ts';
 import { type Arguments, isSet, numberOf } from '../../arguments.ts';
 import { isUnfinished } from '../inspect/kept-outputs.ts';
+import { BatchedWrites } from './batched-writes.ts';
 import { hasJournal } from './cell-journal.ts';
 import type { CellPrinter } from './cell-printer.ts';
 import type { ChosenCell } from './chosen-cells.ts';
@@ -30,11 +31,13 @@ export class CellRunner {
   isInterrupted = false;
   readonly #parts: RunnerParts;
   readonly #leaving: Promise<unknown>;
+  readonly #batch: BatchedWrites;
   #current: SentCell | undefined;
 
   constructor(parts: RunnerParts) {
     const { given, printer } = parts;
     this.#parts = parts;
+    this.#batch = new BatchedWrites(parts.writer);
     // After the first Ctrl-C no listener is left, so a second one ends this command.
     process.once('SIGINT', () => {
       this.isInterrupted = true;
@@ -78,14 +81,26 @@ export class CellRunner {
       printer.note(
         'the result of this undo is not known here, so appended cells stay in the file.',
       );
-    await writer.update(result).catch((error: unknown) => {
+    const isBatched = place !== undefined && !isUnfinished(result) && command === undefined;
+    if (!isBatched) await this.finish();
+    await this.#written(isBatched ? this.#batch.add(result) : writer.update(result));
+    return result;
+  }
+
+  /** Writes the outputs that are not in the notebook yet. Call after the last cell. */
+  finish(): Promise<void> {
+    return this.#written(this.#batch.flush());
+  }
+
+  async #written(writing: Promise<void>): Promise<void> {
+    const { printer, writes } = this.#parts;
+    await writing.catch((error: unknown) => {
       if (!(error instanceof NbosError)) throw error;
       const hint = 'Do not send the cell again. The next nbos exec tries to write the file again.';
       if (!writes) return printer.note(`the notebook is not up to date: ${error.message}.`);
       printer.close();
       throw new NbosError(error.code, `the cell was sent, but ${error.message}`, hint);
     });
-    return result;
   }
 }
 

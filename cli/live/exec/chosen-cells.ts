@@ -1,11 +1,13 @@
 import { NbosError } from '../../../core/errors.ts';
 import { counted } from '../../../core/text.ts';
-import { type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
+import { hasTag, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
 import type { SentEntry } from './cell-journal.ts';
 
 export interface ChosenCell extends Pick<SentEntry, 'code' | 'place'> {
   /** Whether the cell has the tag `raises-exception`, so that later cells run even if it fails. */
   mayFail?: boolean;
+  /** Whether the cell has the tag `skip-execution`. */
+  isSkipped?: boolean;
 }
 
 /**
@@ -22,8 +24,8 @@ export function chosenCells({ cells }: NotebookText, choice: string, name: strin
     const cell = cells[at]!;
     const code = sourceOf(cell);
     if (cell.cell_type !== 'code' || code.trim() === '') return [];
-    const mayFail = [cell.metadata?.tags].flat().includes('raises-exception');
-    return { code, place: { at, id: cell.id }, mayFail };
+    const mayFail = hasTag(cell, 'raises-exception');
+    return { code, place: { at, id: cell.id }, mayFail, isSkipped: hasTag(cell, 'skip-execution') };
   });
 }
 

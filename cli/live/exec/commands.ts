@@ -27,7 +27,7 @@ export function addExecCommands(program: Program): void {
     {
       create: flag('make an empty notebook if the file does not exist'),
       cells: word("run the file's cells and write their outputs: all, or numbers such as 3-5"),
-      append: flag('add the code to the file with its output, if it succeeds'),
+      append: flag('add the code to the file with its output or its error'),
       wait: duration('wait', 'return after this time with exit code 75, while the cell continues'),
       detach: flag('return at once, while the cell continues'),
       interrupt: flag("run no code, and interrupt the kernel's running cell"),

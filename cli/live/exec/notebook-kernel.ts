@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, posix, resolve } from 'node:path';
 import { NbosError } from '../../../core/errors.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
@@ -7,23 +7,17 @@ import { CREATE_MS } from '../../../live/client/remote-kernel.ts';
 import { notebookAt } from '../../../live/files/notebook-identity.ts';
 import { languageInfoOf } from '../../../live/jupyter/language-info.ts';
 import { unwritable } from '../../../traces/files/output.ts';
-import { onServer, REMOTE } from './named-notebook.ts';
+import type { NotebookFile } from '../inspect/notebook-file.ts';
+import { isOutdated, namedNotebook, onServer, REMOTE } from './named-notebook.ts';
 
 const MIN_ID_CHARS = 4;
 const EMPTY_NOTEBOOK = { cells: [], metadata: {}, nbformat: 4, nbformat_minor: 5 };
 
-interface Content {
-  metadata?: { kernelspec?: { name?: unknown } };
-}
-
-/** How the gateway finds a notebook, and the kernelspec that the notebook names. */
+/** How the gateway finds a notebook. */
 interface Place {
   request: object;
-  content: Content | undefined;
-  /**
-   * Set if this command has created the notebook, whose metadata does not name a kernelspec yet.
-   */
-  created?: { folder: string; setMetadata(metadata: object): Promise<void> | void } | undefined;
+  /** the notebook's directory, if this command has created the notebook */
+  createdIn?: string | undefined;
 }
 
 interface Joined {
@@ -43,11 +37,15 @@ interface Wish {
  */
 export async function kernelOf(client: AdminClient, name: string, wish: Wish): Promise<string> {
   if (!name.endsWith('.ipynb')) return ownKernelWithId(client, name);
-  const place = name.startsWith(REMOTE)
+  const file = namedNotebook(client, name, wish.onNote);
+  const { request, createdIn } = name.startsWith(REMOTE)
     ? await placeOnServer(client, name, wish)
     : await placeHere(name, wish);
-  const kernel = await joinKernel(client, name, place, wish);
-  await place.created?.setMetadata(await metadataOf(client, kernel.name, place.created.folder));
+  const kernel = await joinKernel(client, file, request, wish);
+  if (createdIn !== undefined) {
+    const metadata = await metadataOf(client, kernel.name, createdIn);
+    await file.change((notebook) => notebook.setMetadata({ ...metadata, ...notebook.metadata }));
+  }
   return kernel.id;
 }
 
@@ -68,14 +66,10 @@ async function metadataOf(client: AdminClient, name: string, folder: string): Pr
   return { kernelspec: { display_name, language, name }, language_info: languageInfoOf(language) };
 }
 
-function emptyText(metadata: object): string {
-  return `${JSON.stringify({ ...EMPTY_NOTEBOOK, metadata }, null, 1)}\n`;
-}
-
 async function joinKernel(
   client: AdminClient,
-  name: string,
-  { request, content }: Place,
+  file: NotebookFile,
+  request: object,
   wish: Wish,
 ): Promise<Joined> {
   const join = (spec: string) =>
@@ -84,7 +78,9 @@ async function joinKernel(
       body: { ...request, name: spec },
       timeoutMs: CREATE_MS,
     });
-  const named = content?.metadata?.kernelspec?.name;
+  // The kernel's variables are of use even if the file is damaged, or too large to be opened.
+  const notebook = await file.read().catch(() => undefined);
+  const named: unknown = Object(notebook?.metadata['kernelspec']).name;
   // Notebooks that were saved on a laptop name its default kernelspec, or our relay.
   const spec = typeof named === 'string' && named !== 'nbos' ? named : '';
   try {
@@ -97,7 +93,7 @@ async function joinKernel(
   }
   const kernel = await join('');
   if (spec !== 'python3')
-    wish.onNote(`the server has no kernelspec ${spec}, so ${name} runs in ${kernel.name}.`);
+    wish.onNote(`the server has no kernelspec ${spec}, so ${file.name} runs in ${kernel.name}.`);
   return kernel;
 }
 
@@ -118,12 +114,7 @@ async function ownKernelWithId(client: AdminClient, start: string): Promise<stri
 async function placeHere(name: string, { mayCreate }: Wish): Promise<Place> {
   const path = resolve(name);
   const isNew = mayCreate && !existsSync(path);
-  if (isNew)
-    try {
-      writeFileSync(path, emptyText({}), { flag: 'wx' });
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw unwritable(path, error);
-    }
+  if (isNew) createEmpty(path);
   const notebook = await notebookAt(path);
   if (notebook === undefined)
     throw new NbosError(
@@ -132,37 +123,29 @@ async function placeHere(name: string, { mayCreate }: Wish): Promise<Place> {
       `--create makes it. For a notebook on the server, write ${REMOTE}USER/${posix.basename(name)}.`,
     );
   const env = { JPY_SESSION_NAME: path, KERNEL_WORKING_DIR: dirname(path) };
-  const setMetadata = (metadata: object): void => {
-    try {
-      // Another command may have added a cell while the kernel was starting.
-      if (readFileSync(path, 'utf8') === emptyText({}))
-        writeFileSync(path, emptyText(metadata), { flag: 'r+' });
-    } catch (error) {
-      throw unwritable(path, error);
-    }
-  };
-  const created = isNew ? { folder: dirname(path), setMetadata } : undefined;
-  return { request: { env, notebook }, content: contentOf(path), created };
+  return { request: { env, notebook }, createdIn: isNew ? dirname(path) : undefined };
 }
 
-function contentOf(path: string): Content | undefined {
+function createEmpty(path: string): void {
   try {
-    return JSON.parse(readFileSync(path, 'utf8')) as Content;
-  } catch {
-    // The kernel's variables are of use even if the file is damaged, or is being saved.
-    return undefined;
+    writeFileSync(path, `${JSON.stringify(EMPTY_NOTEBOOK, null, 1)}\n`, { flag: 'wx' });
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EEXIST') return;
+    // A full disk still has room for the file's name.
+    if (existsSync(path)) rmSync(path);
+    throw unwritable(path, error);
   }
 }
 
 async function placeOnServer(client: AdminClient, name: string, wish: Wish): Promise<Place> {
   const { path, url } = onServer(name);
   try {
-    const { content } = await client.json<{ content: Content }>(url);
-    return { request: { path }, content };
+    await client.send(`${url}?content=0`);
+    return { request: { path } };
   } catch (error) {
     if (!(error instanceof HttpFailure)) throw error;
-    // A damaged or very large file does not open, but may have a kernel.
-    if (error.httpStatus !== 404) return { request: { path }, content: undefined };
+    // A file that cannot be read may have a kernel.
+    if (error.httpStatus !== 404) return { request: { path } };
   }
   if (!wish.mayCreate)
     throw new NbosError(
@@ -170,15 +153,12 @@ async function placeOnServer(client: AdminClient, name: string, wish: Wish): Pro
       `the server has no notebook ${path}`,
       'Give its path as JupyterLab shows it, or add --create.',
     );
-  const save = (content: object) =>
-    client.send(url, { method: 'PUT', body: { type: 'notebook', content } });
-  await save(EMPTY_NOTEBOOK);
-  const setMetadata = async (metadata: object): Promise<void> => {
-    const { content } = await client.json<{ content: Content }>(url);
-    await save({ ...content, metadata: { ...metadata, ...content.metadata } });
-  };
-  const created = { folder: posix.dirname(path), setMetadata };
-  return { request: { path }, content: undefined, created };
+  const body = { type: 'notebook', content: EMPTY_NOTEBOOK, replaces: '' };
+  await client.send(url, { method: 'PUT', body }).catch((error: unknown) => {
+    // Another command may have created the notebook at the same time.
+    if (!isOutdated(error)) throw error;
+  });
+  return { request: { path }, createdIn: posix.dirname(path) };
 }
 
 function tooOld({ url }: AdminClient): NbosError {

@@ -1,19 +1,22 @@
 import { counted } from '../../../core/text.ts';
+import type { CellRecord } from '../../../live/api/admin-types.ts';
 import type { AdminClient } from '../../../live/client/admin-client.ts';
-import type { NotebookOutput } from '../../../live/jupyter/folded-outputs.ts';
-import { isWidgetBar, WIDGET_VIEW } from '../../../live/jupyter/widget-bars.ts';
+import { HttpFailure } from '../../../live/client/failures.ts';
+import type { OutputForFile } from '../../../live/jupyter/folded-outputs.ts';
+import { STOP_ERROR } from '../../../live/log/server-stop.ts';
 import { isUnfinished } from '../inspect/kept-outputs.ts';
 import type { NotebookFile } from '../inspect/notebook-file.ts';
-import { asStored, codeCell, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
+import { codeCell, hasTag, type NotebookText, sourceOf } from '../inspect/notebook-text.ts';
+import { arrange, indexOfAppended, isMisplaced } from './appended-cells.ts';
 import {
   type AppendedEntry,
   hasJournal,
-  isInEffect,
   type Journal,
   kernelsWithSentCells,
   type SentEntry,
   withJournal,
 } from './cell-journal.ts';
+import { ownOutputs, type RunCell, updateDisplays } from './displays.ts';
 import { fullName, namedNotebook } from './named-notebook.ts';
 import type { Outcome } from './sent-cell.ts';
 
@@ -22,7 +25,21 @@ const MAX_ARRIVAL_MS = 60_000;
 
 const UNDO_HINT = 'Its changes to variables stay. To make them match the file, run %undo.';
 
+/** After these errors, a rerun of the cell would not stop where this run has. */
+const UNREPEATABLE = [
+  'KeyboardInterrupt',
+  'SystemExit',
+  'StdinNotImplementedError',
+  STOP_ERROR.ename,
+];
+const SYNTAX_ERRORS = ['SyntaxError', 'IndentationError', 'TabError'];
+/** The error with which the helper stops a cell before it runs. */
+const STATE_CHANGED = 'StateChanged';
+
 type OwnCell = Outcome & { id: string };
+
+/** A cell whose result goes into the notebook. */
+type Ended = SentEntry & RunCell;
 
 /**
  * Writes the results of `--cells` and `--append` into a notebook, and removes or restores appended
@@ -34,6 +51,10 @@ export class NotebookWriter {
   readonly #kernel: string;
   readonly #name: string | undefined;
   readonly #note: (text: string) => void;
+  readonly #files = new Map<string, NotebookFile>();
+  /** the outputs of this command's cells that are not written yet, by message id */
+  readonly #held = new Map<string, readonly OutputForFile[] | undefined>();
+  #trustAdvice: string | undefined;
 
   /** If `name` is undefined, the writer uses the notebook that is recorded in the journal. */
   constructor(
@@ -46,6 +67,34 @@ export class NotebookWriter {
     this.#kernel = kernel;
     this.#name = name;
     this.#note = onNote;
+  }
+
+  /** Opens a notebook once for the whole command, so that it is read again only after a change. */
+  open(name: string): NotebookFile {
+    const file =
+      this.#files.get(name) ??
+      namedNotebook(this.#client, name, (text, kind) => {
+        if (kind === 'trust') this.#trustAdvice = text;
+        else this.#note(text);
+      });
+    this.#files.set(name, file);
+    return file;
+  }
+
+  /** Fetches a finished cell's outputs for a later `update`, before the gateway drops them. */
+  async hold({ id }: OwnCell): Promise<void> {
+    this.#held.set(id, await this.#outputsOf(id));
+  }
+
+  /** Undefined if the gateway no longer has the cell. */
+  #outputsOf(id: string): Promise<readonly OutputForFile[] | undefined> {
+    return this.#client.outputs(this.#kernel, id, { forFile: true }).then(
+      (outputs) => outputs as readonly OutputForFile[],
+      (error: unknown) =>
+        error instanceof HttpFailure && error.httpStatus === 404
+          ? undefined
+          : Promise.reject(error),
+    );
   }
 
   expect(cell: Omit<SentEntry, 'sentAt'>): Promise<void> {
@@ -65,7 +114,7 @@ export class NotebookWriter {
     await this.update();
     await withJournal(this.#kernel, async (journal) => {
       if (journal.appended.length === 0) return;
-      const notebook = await namedNotebook(this.#client, name, this.#note).read();
+      const notebook = await this.open(name).read();
       // Without cell ids, an edited cell cannot be told from a deleted cell.
       if (!notebook.hasCellIds) return;
       const gone = journal.appended.filter(
@@ -74,7 +123,7 @@ export class NotebookWriter {
       if (gone.length === 0) return;
       journal.appended = journal.appended.filter((entry) => !gone.includes(entry));
       this.#note(
-        `${name} has lost ${counted(gone.length, 'appended cell')}, perhaps through "Overwrite" in JupyterLab. The variables still have the effects of:\n${gone.map(({ code }) => code).join('\n\n')}`,
+        `${name} has lost ${counted(gone.length, 'appended cell')}, which somebody has deleted or overwritten. The variables still have the effects of:\n${gone.map(({ code }) => code).join('\n\n')}`,
       );
     });
   }
@@ -115,19 +164,22 @@ export class NotebookWriter {
     if (!hasJournal(this.#kernel)) return;
     await withJournal(this.#kernel, async (journal) => {
       if (this.#name !== undefined) journal.notebook = fullName(this.#name);
-      const file = namedNotebook(this.#client, this.#name ?? journal.notebook, this.#note);
+      const file = this.open(this.#name ?? journal.notebook);
       const { restarts = journal.restarts, undoneTo } = own?.guest ?? {};
       const before = journal.restarts ?? restarts;
-      if (restarts !== before) journal.undos = [];
+      if (restarts !== before) Object.assign(journal, { undos: [], displays: [] });
       journal.restarts = restarts;
       for (const entry of journal.appended) entry.restarts ??= before;
       if (undoneTo !== undefined) journal.undos.push({ count: own!.count, to: undoneTo });
       // Stop tracking cells from before a kernel restart, so that an undo never removes them.
       const isRecent = (entry: AppendedEntry): boolean => entry.restarts === restarts;
       journal.appended = journal.appended.filter(isRecent);
-      await this.#takeResults(journal, file, own, before);
-      await this.#followUndos(journal, file, undoneTo !== undefined);
+      const ended = await this.#takeResults(journal, file, own, before);
+      await this.#write(journal, file, ended, undoneTo !== undefined);
       journal.appended = journal.appended.filter(isRecent);
+      if (this.#trustAdvice === undefined || journal.hasAdvisedTrust) return;
+      journal.hasAdvisedTrust = true;
+      this.#note(this.#trustAdvice);
     });
   }
 
@@ -135,119 +187,146 @@ export class NotebookWriter {
   async adjustFork(copy: string, lastCell: number): Promise<void> {
     if (!hasJournal(this.#kernel)) return;
     await withJournal(this.#kernel, async (journal) => {
-      const file = namedNotebook(this.#client, copy, this.#note);
+      await this.#fetchLackingOutputs(journal, lastCell);
       if (journal.appended.length > 0)
-        await file.change((notebook) => arrange(notebook, journal, lastCell));
+        await this.open(copy).change((notebook) => arrange(notebook, journal, lastCell));
     });
   }
 
+  /**
+   * Returns the sent cells that have ended and belong in the notebook. Those of `--append` move to
+   * the journal's appended cells.
+   */
   async #takeResults(
     journal: Journal,
     file: NotebookFile,
     own: OwnCell | undefined,
     restartsOfOthers: number | undefined,
-  ): Promise<void> {
+  ): Promise<Ended[]> {
     const records = journal.sent.length > 0 ? await this.#client.cells(this.#kernel) : [];
+    const ended: Ended[] = [];
     for (const sent of [...journal.sent]) {
       const { id, code, place } = sent;
-      const isOwn = id === own?.id;
+      const isOwn = id === own?.id || this.#held.has(id);
       const record = records.find(({ msgId }) => msgId === id);
       if (record ? isUnfinished(record) : !isOwn && Date.now() - sent.sentAt < MAX_ARRIVAL_MS)
         continue;
-      const kept = record ? await this.#client.outputs(this.#kernel, id, { forFile: true }) : [];
-      const outputs = (kept as readonly NotebookOutput[]).map(withBarAsText);
-      const isOk = record?.state === 'ok' && !outputs.some((each) => each.output_type === 'error');
+      const outputs = record && (this.#held.get(id) ?? (await this.#outputsOf(id)));
       const what = isOwn ? 'the cell' : `the earlier cell ${id}`;
-      if (record === undefined)
+      if (record === undefined || outputs === undefined)
         this.#note(`${what} is not written to ${file.name}: the server has no record of it.`);
       else if (place !== undefined) {
-        const write = (notebook: NotebookText): boolean => {
-          const at = indexOfSent(notebook, sent);
-          if (at >= 0 && record.count > 0)
-            notebook.setOutputs(at, record.count, outputs.map(asStored));
-          return at >= 0;
-        };
-        if (!(await file.change(write)))
-          this.#note(
-            `cell ${place.at + 1} of ${file.name} has changed since it was sent, so its output is not written.`,
-          );
-      } else if (!isOk) this.#note(`${what} has failed, so it is not added to ${file.name}.`);
-      else if (record.hasExited)
-        this.#note(
-          `${what} is not added to ${file.name}, where exit() would end the kernel.${isOwn ? ` ${UNDO_HINT}` : ''}`,
-        );
-      else {
+        // The cell stays in the journal until its outputs are written.
+        ended.push({ ...sent, count: record.count, outputs });
+        continue;
+      } else {
         const { count } = record;
-        const restarts = isOwn ? journal.restarts : restartsOfOthers;
-        const outside = codeCell(id, code, count, outputs);
-        journal.appended.push({ id, code, count, restarts, outside });
+        const verdict = await verdictOn(code, record, outputs);
+        if (verdict !== 'ok') this.#note(`${what} ${VERDICTS[verdict](file.name, isOwn)}`);
+        if (verdict === 'ok' || verdict === 'failed') {
+          const restarts = isOwn ? journal.restarts : restartsOfOthers;
+          const outside = codeCell(id, code, count, ownOutputs(outputs));
+          if (verdict === 'failed') outside.metadata = { tags: ['raises-exception'] };
+          journal.appended.push({ id, code, count, restarts, outside });
+          ended.push({ ...sent, count, outputs });
+        }
       }
       journal.sent = journal.sent.filter((each) => each !== sent);
     }
+    return ended;
   }
 
-  async #followUndos(journal: Journal, file: NotebookFile, isUndo: boolean): Promise<void> {
-    const isMisplaced = (entry: AppendedEntry): boolean =>
-      belongs(journal, entry, Infinity) === (entry.outside !== undefined);
-    if (!journal.appended.some(isMisplaced)) return;
-    const { appended, added, removed, edited } = await file.change((notebook) =>
-      arrange(notebook, journal, Infinity),
-    );
-    journal.appended = appended;
+  /** Makes all changes to the notebook in one write. */
+  async #write(journal: Journal, file: NotebookFile, ended: readonly Ended[], isUndo: boolean) {
+    if (
+      ended.length === 0 &&
+      !journal.appended.some((each) => isMisplaced(journal, each, Infinity))
+    )
+      return;
+    await this.#fetchLackingOutputs(journal, Infinity);
+    const { notebook, arranged, displays, changed } = await file.change((notebook) => {
+      const changed = ended.filter((cell) => cell.place && !setOutputs(notebook, cell));
+      const arranged = arrange(notebook, journal, Infinity);
+      const displays = ended.reduce(
+        (known, cell) => updateDisplays(notebook, known, cell),
+        journal.displays ?? [],
+      );
+      return { notebook, arranged, displays, changed };
+    });
+    const { appended, added, removed, edited } = arranged;
+    Object.assign(journal, { appended, displays });
+    journal.sent = journal.sent.filter(({ id }) => !ended.some((each) => each.id === id));
+    for (const { id } of ended) this.#held.delete(id);
+    for (const { place } of changed)
+      this.#note(
+        `cell ${place!.at + 1} of ${file.name} has changed since it was sent, so its output is not written.`,
+      );
     if (removed > 0) this.#note(`removed ${counted(removed, 'appended cell')} from ${file.name}.`);
-    if (added > 0 && isUndo) this.#note(`put ${counted(added, 'cell')} back into ${file.name}.`);
+    if (added.length > 0 && isUndo)
+      this.#note(`put ${counted(added.length, 'cell')} back into ${file.name}.`);
     if (edited > 0)
       this.#note(`${file.name} keeps ${counted(edited, 'undone cell')} that somebody has edited.`);
+    for (const entry of added)
+      if (ended.some(({ id }) => id === entry.id)) await this.#noteUnmade(file, notebook, entry);
   }
-}
 
-function belongs(journal: Journal, { restarts, count }: AppendedEntry, now: number): boolean {
-  return restarts !== journal.restarts || isInEffect(journal, count, now);
-}
-
-/**
- * Adds and removes appended cells, so that the notebook has exactly the cells that are in effect
- * after the cell `now`. Returns the journal's new entries. A cell that somebody has edited or
- * deleted is left alone.
- */
-function arrange(notebook: NotebookText, journal: Journal, now: number) {
-  const result = { appended: [] as AppendedEntry[], added: 0, removed: 0, edited: 0 };
-  for (const entry of journal.appended) {
-    const { outside } = entry;
-    const at = indexOfAppended(notebook, entry);
-    if (belongs(journal, entry, now) === (outside === undefined)) result.appended.push(entry);
-    else if (outside !== undefined) {
-      const later = journal.appended
-        .filter(({ count, restarts }) => restarts === entry.restarts && count > entry.count)
-        .map((each) => indexOfAppended(notebook, each))
-        .filter((index) => index >= 0);
-      // JupyterLab may have saved a version that still has the cell.
-      if (at < 0) notebook.insert(Math.min(notebook.cells.length, ...later), outside);
-      result.appended.push({ ...entry, outside: undefined });
-      result.added += Number(at < 0);
-    } else if (at >= 0 && sourceOf(notebook.cells[at]!) !== entry.code) result.edited++;
-    else if (at >= 0) {
-      result.appended.push({ ...entry, outside: notebook.cells[at]! });
-      notebook.remove(at);
-      result.removed++;
+  async #fetchLackingOutputs(journal: Journal, now: number): Promise<void> {
+    for (const entry of journal.appended) {
+      if (!entry.lacksOutputs || !isMisplaced(journal, entry, now)) continue;
+      const outputs = await this.#outputsOf(entry.id);
+      if (outputs) entry.outside = { ...entry.outside!, outputs: ownOutputs(outputs) };
+      else this.#note(`the large output of cell [${entry.count}] is no longer kept.`);
     }
   }
-  return result;
+
+  /** Tells the user which variables of an appended cell a rerun of the notebook would lack. */
+  async #noteUnmade({ name }: NotebookFile, notebook: NotebookText, entry: AppendedEntry) {
+    const { language = 'python' } = Object(notebook.metadata['kernelspec']);
+    if (language !== 'python' || hasTag(entry.outside!, 'raises-exception')) return;
+    const earlier = notebook.cells
+      .slice(0, indexOfAppended(notebook, entry))
+      .filter((cell) => cell.cell_type === 'code' && !hasTag(cell, 'skip-execution'));
+    const { unmadeNames } = await import('./python-names.ts');
+    const names = unmadeNames(entry.code, earlier.map(sourceOf));
+    if (names.length > 0)
+      this.#note(
+        `no earlier cell of ${name} makes ${names.join(', ')}, so the notebook will not rerun. Add the missing code above this cell, or run %undo and append that code first.`,
+      );
+  }
 }
 
-function indexOfAppended(notebook: NotebookText, { id, code, count }: AppendedEntry): number {
-  return notebook.cells.findLastIndex((cell) =>
-    notebook.hasCellIds
-      ? cell.id === id
-      : cell.execution_count === count && sourceOf(cell) === code,
-  );
+/** What the user is told about an appended cell that did not simply succeed. */
+const VERDICTS = {
+  failed: (name: string, isOwn: boolean) =>
+    `has failed, and may have changed variables before that. So it is added to ${name}, with its error.${isOwn ? ' Run %undo before you send a correction: that takes back the changes, and removes the cell.' : ''}`,
+  'not-run': (name: string) => `has not run, so it is not added to ${name}.`,
+  stopped: (name: string, isOwn: boolean) =>
+    `was stopped, so it is not added to ${name}.${isOwn ? ` ${UNDO_HINT}` : ''}`,
+  exited: (name: string, isOwn: boolean) =>
+    `is not added to ${name}, where exit() would end the kernel.${isOwn ? ` ${UNDO_HINT}` : ''}`,
+};
+
+async function verdictOn(
+  code: string,
+  { state, count, hasExited }: CellRecord,
+  outputs: readonly OutputForFile[],
+): Promise<'ok' | keyof typeof VERDICTS> {
+  const error = outputs.findLast((each) => each.output_type === 'error')?.ename;
+  if (count === 0 || error === STATE_CHANGED) return 'not-run';
+  if (hasExited) return 'exited';
+  if (state === 'ok' && error === undefined) return 'ok';
+  if (state === 'aborted' || error === undefined || UNREPEATABLE.includes(error)) return 'stopped';
+  if (!SYNTAX_ERRORS.includes(error)) return 'failed';
+  // A syntax error in an imported file comes after the cell's first lines have run.
+  return (await import('./python-names.ts')).hasSyntaxError(code) ? 'not-run' : 'failed';
 }
 
 /**
- * The current index of a sent cell in the notebook, or -1 if the cell was edited or deleted.
+ * Writes the outputs of a cell of `--cells`. Returns false if the cell was edited or deleted.
  * Without cell ids, the nearest cell with the same code is chosen.
  */
-function indexOfSent({ cells }: NotebookText, { code, place }: SentEntry): number {
+function setOutputs(notebook: NotebookText, { code, place, count, outputs }: Ended): boolean {
+  const { cells } = notebook;
   const distance = (at: number): number => Math.abs(at - place!.at);
   const hasId = place!.id !== undefined && cells.some(({ id }) => id !== undefined);
   const same = [...cells.entries()].flatMap(([at, cell]) =>
@@ -255,15 +334,7 @@ function indexOfSent({ cells }: NotebookText, { code, place }: SentEntry): numbe
       ? at
       : [],
   );
-  return same.sort((a, b) => distance(a) - distance(b))[0] ?? -1;
-}
-
-/**
- * Keeps only the text of a widget progress bar. The notebook file has no widget state, so Jupyter
- * would show an error in place of the widget.
- */
-function withBarAsText(output: NotebookOutput): NotebookOutput {
-  if (output.output_type !== 'display_data' || !isWidgetBar(output.data)) return output;
-  const { [WIDGET_VIEW]: _view, ...data } = output.data;
-  return { ...output, data };
+  const [at] = same.sort((a, b) => distance(a) - distance(b));
+  if (at !== undefined && count > 0) notebook.setOutputs(at, count, ownOutputs(outputs));
+  return at !== undefined;
 }

@@ -110,8 +110,8 @@ export async function saveOutput(given: Arguments): Promise<void> {
   const withOutputs = await Promise.all(
     ran.map(async (cell) => ({ ...cell, outputs: await client.outputs(kernel.id, cell.msgId) })),
   );
-  const { insertOutputs, localNotebook } = await import('./notebook-file.ts');
-  const notebook = localNotebook(file, (note) => printNote(given, note));
+  const { insertOutputs, LocalNotebook } = await import('./notebook-file.ts');
+  const notebook = new LocalNotebook(file, client, (note) => printNote(given, note));
   const { filled, missed } = await notebook.change((text) => insertOutputs(text, withOutputs));
   const rest = missed === 0 ? '' : `; not in the file: ${counted(missed, 'cell')} that ran`;
   const text = `${file}: outputs of ${counted(filled, 'cell')}${rest}`;

@@ -1,11 +1,17 @@
-import { existsSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import type { Stats } from 'node:fs';
+import { type FileHandle, realpath } from 'node:fs/promises';
+import { basename, dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NbosError } from '../../../core/errors.ts';
 import type { CellRecord } from '../../../live/api/admin-types.ts';
-import { unwritable } from '../../../traces/files/output.ts';
+import type { AdminClient } from '../../../live/client/admin-client.ts';
+import { backupOf, changeInPlace, withWholeFile } from '../../../live/files/in-place.ts';
+import { type Named, readAll, withFile } from '../../../live/files/named-files.ts';
+import { OpenFolder } from '../../../live/files/open-folder.ts';
+import { USUAL_MAX_BYTES } from '../../../live/notebook/json-size.ts';
+import { reasonOf, unwritable } from '../../../traces/files/output.ts';
 import { NotebookText, sourceOf } from './notebook-text.ts';
-import { keepingTrust } from './notebook-trust.ts';
+import { passTrust } from './notebook-trust.ts';
 
 export interface CellWithOutputs extends CellRecord {
   /** the cell's outputs in nbformat, the JSON format of .ipynb files */
@@ -19,6 +25,7 @@ export interface NotebookFile {
   read(): Promise<NotebookText>;
   /**
    * Applies `edit` to the notebook's current content, so that changes saved by others are kept.
+   * `edit` is called again if somebody else has saved meanwhile.
    * @throws NbosError as `read`, and file-unwritable
    */
   change<Result>(edit: (notebook: NotebookText) => Result): Promise<Result>;
@@ -30,73 +37,103 @@ export interface NotebookFile {
  */
 const MAX_SAVE_MS = 2_000;
 const SAVE_POLL_MS = 50;
-/** Outputs that Jupyter shows in full only in a trusted notebook. */
-const NEEDS_TRUST =
-  /"(text\/(html|markdown)|image\/svg\+xml|application\/(javascript|vnd\.[^"]*))"/;
 
-export function localNotebook(path: string, onNote: (text: string) => void): NotebookFile {
-  const read = async (): Promise<NotebookText> => {
-    const deadline = performance.now() + MAX_SAVE_MS;
-    for (;;)
-      try {
-        return readNotebook(path);
-      } catch (error) {
-        if ((error as NbosError).code !== 'file-corrupt' || performance.now() > deadline)
-          throw error;
+/** Receives a note for the user. The kind `trust` may come with every change. */
+export type OnFileNote = (text: string, kind: 'trust' | 'size') => void;
+
+/** A notebook on this machine. It is locked and written as the gateway does it. */
+export class LocalNotebook implements NotebookFile {
+  readonly name: string;
+  readonly #client: Pick<AdminClient, 'send'>;
+  readonly #note: OnFileNote;
+  /** the content as last read or written, and the file's status then */
+  #known: { notebook: NotebookText; stats: Stats } | undefined;
+
+  constructor(path: string, client: Pick<AdminClient, 'send'>, onNote: OnFileNote) {
+    this.name = path;
+    this.#client = client;
+    this.#note = onNote;
+  }
+
+  read(): Promise<NotebookText> {
+    const failure = (error: unknown): NbosError =>
+      new NbosError('file-not-found', `${this.name} cannot be read: ${reasonOf(error)}`);
+    return this.#atFile(failure, (place, parse) =>
+      withWholeFile(place, async (file, stats) => {
+        if (!this.#known || !isUnchanged(this.#known.stats, stats))
+          this.#known = { notebook: await parse(file, stats), stats };
+        return this.#known.notebook;
+      }),
+    );
+  }
+
+  change<Result>(edit: (notebook: NotebookText) => Result): Promise<Result> {
+    const failure = (error: unknown): NbosError => unwritable(this.name, error);
+    return this.#atFile(failure, async (place, parse) => {
+      let edited!: { notebook: NotebookText; result: Result; oldSize: number };
+      const stats = await changeInPlace(place, { keepsLinks: true }, async (file, before) => {
+        const notebook = await parse(file, before);
+        const old = notebook.bytes;
+        edited = { notebook, result: edit(notebook), oldSize: before.size };
+        if (!notebook.isChanged) return undefined;
+        const now = notebook.bytes;
+        // Trust comes first, because an open tab reads the new version at once.
+        if (!(await passTrust(this.#client, old, now)))
+          this.#note(`if Jupyter shows figures as text: jupyter trust ${this.name}`, 'trust');
+        return now.pieces;
+      });
+      this.#known = stats && { notebook: edited.notebook, stats };
+      if (stats && stats.size > USUAL_MAX_BYTES && edited.oldSize <= USUAL_MAX_BYTES)
+        this.#note(`${this.name} ${TOO_LARGE}`, 'size');
+      return edited.result;
+    });
+  }
+
+  /** Calls `use` again while the file does not parse, and at last with Jupyter's backup. */
+  async #atFile<Result>(
+    failure: (error: unknown) => NbosError,
+    use: (place: Named, parse: Parse) => Promise<Result>,
+  ): Promise<Result> {
+    const path = await realpath(this.name).catch(() => {
+      throw new NbosError(
+        'file-not-found',
+        `${this.name}: no such notebook`,
+        'Name an .ipynb file.',
+      );
+    });
+    const place = { folder: await OpenFolder.open(dirname(path)), name: basename(path) };
+    const parse: Parse = async (file, { size }) => {
+      this.#known = undefined;
+      return new NotebookText(await readAll(file, size), this.name);
+    };
+    const parseOrBackup: Parse = (file, stats) =>
+      parse(file, stats).catch((error: unknown) =>
+        withFile(backupOf(place), parse).catch(() => Promise.reject(error)),
+      );
+    try {
+      for (const deadline = performance.now() + MAX_SAVE_MS; performance.now() < deadline; ) {
+        try {
+          return await use(place, parse);
+        } catch (error) {
+          if ((error as NbosError).code !== 'file-corrupt') throw error;
+        }
         await sleep(SAVE_POLL_MS);
       }
-  };
-  async function change<Result>(edit: (notebook: NotebookText) => Result): Promise<Result> {
-    let result: Result | undefined;
-    let isChanged = false;
-    const write = async (): Promise<void> => {
-      const notebook = await read();
-      const before = notebook.text;
-      result = edit(notebook);
-      isChanged = notebook.text !== before;
-      if (isChanged) overwrite(path, before, notebook.text);
-    };
-    if (!NEEDS_TRUST.test((await read()).text)) await write();
-    else if (!(await keepingTrust(path, write)) && isChanged)
-      onNote(`if Jupyter shows figures or widgets as text: jupyter trust ${path}`);
-    return result as Result;
+      return await use(place, parseOrBackup);
+    } catch (error) {
+      throw error instanceof NbosError ? error : failure(error);
+    } finally {
+      await place.folder.close();
+    }
   }
-  return { name: path, read, change };
 }
 
-function readNotebook(path: string): NotebookText {
-  let text: string;
-  try {
-    text = readFileSync(path, 'utf8');
-  } catch {
-    throw new NbosError('file-not-found', `${path}: no such notebook`, 'Name an .ipynb file.');
-  }
-  return new NotebookText(text, path);
-}
+type Parse = (file: FileHandle, stats: Stats) => Promise<NotebookText>;
 
-/**
- * Writes in place, as Jupyter does. The file keeps its owner, its links, and the inode by which its
- * kernel is found. After a crash, Jupyter restores a damaged notebook from the backup.
- */
-function overwrite(path: string, before: string, text: string): void {
-  const usual = join(dirname(path), `.~${basename(path)}`);
-  const backup = existsSync(usual) ? `${usual}.${process.pid}` : usual;
-  const put = (content: string): void => {
-    // Truncate after writing, so that the file keeps its blocks and the old content can be restored
-    // on a full disk.
-    writeFileSync(path, content, { flag: 'r+', flush: true });
-    truncateSync(path, Buffer.byteLength(content));
-  };
-  try {
-    writeFileSync(backup, before, { mode: statSync(path).mode & 0o666, flush: true });
-    put(text);
-  } catch (error) {
-    // Restore the old content. If that fails too, the backup file is kept.
-    if (readFileSync(path, 'utf8') !== before) put(before);
-    rmSync(backup, { force: true });
-    throw unwritable(path, error);
-  }
-  rmSync(backup);
+const TOO_LARGE = `now has over ${USUAL_MAX_BYTES / 2 ** 20} MiB, more than the server's JupyterLab opens by default. Show smaller outputs, or save them as files.`;
+
+function isUnchanged(a: Stats, b: Stats): boolean {
+  return a.ino === b.ino && a.size === b.size && a.ctimeMs === b.ctimeMs;
 }
 
 /**

@@ -1,4 +1,7 @@
 import { NbosError } from '../../../core/errors.ts';
+import { fitsIndented, measureJson } from '../../../live/notebook/json-size.ts';
+import { MINOR_WITH_IDS, splitTexts, withSortedKeys } from '../../../live/notebook/model.ts';
+import { EACH, memberOf, type Shape, type Span, spansOf } from './json-spans.ts';
 
 export interface NotebookCell {
   cell_type: string;
@@ -9,92 +12,149 @@ export interface NotebookCell {
   outputs?: readonly unknown[];
 }
 
-/** The position of a value in a JSON text. `key` is undefined for the elements of an array. */
-interface Span {
-  readonly key: string | undefined;
-  readonly from: number;
-  readonly to: number;
+/** One version of a notebook's file. */
+export interface NotebookBytes {
+  /** the file, in order */
+  pieces: Buffer[];
+  /** the JSON of the notebook without its cells, and of each cell */
+  frame: Buffer;
+  cells: Buffer[];
+  /** whether an output could run scripts, so that Jupyter shows it only in a trusted notebook */
+  needsTrust: boolean;
 }
 
-/** Cells have ids from this minor version of nbformat 4. */
-const MINOR_WITH_IDS = 5;
+interface Part {
+  /** the comma and the white space before the cell */
+  gap: string;
+  json: Buffer;
+  cell: Omit<NotebookCell, 'outputs'>;
+  needsTrust: boolean;
+}
+
+const CELL: Shape = { outputs: { [EACH]: { data: {} } } };
+const PASSIVE_TYPE = /^(text\/plain|image\/(png|jpeg|gif))$/;
+/** Indentation may enlarge a value by this factor and this many bytes. Otherwise it is left out. */
+const MAX_GROWTH = { factor: 2, bytes: 2 ** 20 };
 
 /**
- * Edits the cells in a notebook's JSON text, and leaves every other character as it is. Parsing and
- * serializing the whole file would round large integers, turn 1.0 into 1, and change escapes and
- * the order of keys.
+ * Edits the cells in a notebook's JSON text, and leaves every other byte as it is. Parsing and
+ * serializing the whole file would round large integers, turn 1.0 into 1, change escapes and the
+ * order of keys, and take ten times the file's size in memory.
  */
 export class NotebookText {
   readonly hasCellIds: boolean;
-  readonly #cells: NotebookCell[];
-  /** each cell's text, and the comma and white space before it */
-  readonly #parts: { gap: string; text: string }[];
-  readonly #before: string;
-  readonly #after: string;
+  isChanged = false;
+  #metadata: Record<string, unknown>;
+  readonly #parts: Part[];
+  #before: Buffer;
+  #after: Buffer;
   #lastGap: string;
   readonly #indent: string;
   readonly #newline: string;
 
   /** @throws NbosError file-corrupt */
-  constructor(text: string, name: string) {
-    const notebook = parsed(text, name);
-    this.#cells = notebook.cells;
-    this.hasCellIds = notebook.nbformat_minor >= MINOR_WITH_IDS;
-    const [, newline = '', indent = ''] = /^\s*\{(\r?\n)([ \t]*)/.exec(text) ?? [];
+  constructor(json: Buffer, name: string) {
+    try {
+      const list = memberOf(spansOf(json, { cells: { [EACH]: CELL } }), 'cells')!;
+      let end = list.from + 1;
+      this.#before = json.subarray(0, end);
+      this.#parts = list.inner.map((span) => {
+        const gap = json.toString('latin1', end, span.from);
+        end = span.to;
+        return partOf(gap, json, span);
+      });
+      this.#lastGap = json.toString('latin1', end, list.to - 1);
+      this.#after = json.subarray(list.to - 1);
+      const { nbformat, nbformat_minor, metadata, cells } = JSON.parse(this.#frame.toString());
+      if (nbformat !== 4 || !Array.isArray(cells) || !this.cells.every(isCell))
+        throw notNotebook(name);
+      this.hasCellIds = nbformat_minor >= MINOR_WITH_IDS;
+      this.#metadata = Object(metadata);
+    } catch {
+      throw notNotebook(name);
+    }
+    const [, newline = '', indent = ''] =
+      /^\s*\{(\r?\n)([ \t]*)/.exec(json.toString('latin1', 0, 100)) ?? [];
     this.#newline = newline;
     this.#indent = indent;
-    const list = spansIn(text, text.indexOf('{')).findLast(({ key }) => key === 'cells')!;
-    let end = list.from + 1;
-    this.#before = text.slice(0, end);
-    this.#parts = spansIn(text, list.from).map(({ from, to }) => {
-      const gap = text.slice(end, from);
-      end = to;
-      return { gap, text: text.slice(from, to) };
-    });
-    this.#lastGap = text.slice(end, list.to - 1);
-    this.#after = text.slice(list.to - 1);
   }
 
-  get cells(): readonly Readonly<NotebookCell>[] {
-    return this.#cells;
+  /** The cells without their outputs. */
+  get cells(): readonly Readonly<Part['cell']>[] {
+    return this.#parts.map(({ cell }) => cell);
   }
 
-  get text(): string {
-    const cells = this.#parts.map(({ gap, text }, at) => {
+  get metadata(): Readonly<Record<string, unknown>> {
+    return this.#metadata;
+  }
+
+  get bytes(): NotebookBytes {
+    const inner = this.#parts.flatMap(({ gap, json }, at) => {
       const space = gap.replace(',', '');
-      return at === 0 ? space + text : (gap.includes(',') ? gap : `,${space}`) + text;
+      return [Buffer.from(at === 0 ? space : gap.includes(',') ? gap : `,${space}`), json];
     });
-    return this.#before + cells.join('') + this.#lastGap + this.#after;
+    return {
+      pieces: [this.#before, ...inner, Buffer.from(this.#lastGap), this.#after],
+      frame: this.#frame,
+      cells: this.#parts.map(({ json }) => json),
+      needsTrust: this.#parts.some(({ needsTrust }) => needsTrust),
+    };
+  }
+
+  get #frame(): Buffer {
+    return Buffer.concat([this.#before, this.#after]);
+  }
+
+  cellWithOutputs(at: number): NotebookCell {
+    return JSON.parse(this.#parts[at]!.json.toString());
+  }
+
+  /** Replaces the notebook's metadata, if it has that field. */
+  setMetadata(metadata: Record<string, unknown>): void {
+    const frame = this.#frame;
+    const span = memberOf(spansOf(frame, {}), 'metadata');
+    if (span === undefined) return;
+    const edited = spliced(frame, span, this.#json(metadata, 1));
+    const list = memberOf(spansOf(edited, {}), 'cells')!;
+    this.#before = edited.subarray(0, list.from + 1);
+    this.#after = edited.subarray(list.from + 1);
+    this.#metadata = metadata;
+    this.isChanged = true;
   }
 
   setOutputs(at: number, count: number, outputs: readonly unknown[]): void {
-    const fields = { execution_count: count === 0 ? null : count, outputs };
-    const part = this.#parts[at]!;
+    const { gap, json: old } = this.#parts[at]!;
+    let json = old;
+    const fields = { execution_count: count === 0 ? null : count, ...asStored({ outputs }) };
     for (const [name, value] of Object.entries(fields)) {
-      const json = this.#json(value, 3);
-      const span = spansIn(part.text, 0).findLast(({ key }) => key === name);
-      part.text = span
-        ? part.text.slice(0, span.from) + json + part.text.slice(span.to)
-        : `{${this.#lineAt(3)}"${name}": ${json},${part.text.slice(1)}`;
+      const text = this.#json(value, 3);
+      const span = memberOf(spansOf(json, {}), name);
+      json = span
+        ? spliced(json, span, text)
+        : spliced(json, { from: 1, to: 1 }, `${this.#lineAt(3)}"${name}": ${text},`);
     }
-    Object.assign(this.#cells[at]!, fields);
+    this.#parts[at] = partOf(gap, json, spansOf(json, CELL));
+    this.isChanged ||= !json.equals(old);
   }
 
   insert(at: number, cell: NotebookCell): void {
     const { id: _id, ...withoutId } = cell;
-    const written = this.hasCellIds ? cell : withoutId;
+    const json = Buffer.from(this.#json(asStored(this.hasCellIds ? cell : withoutId), 2));
     if (this.#parts.length === 0) this.#lastGap = this.#lineAt(1);
-    this.#cells.splice(at, 0, written);
-    this.#parts.splice(at, 0, { gap: this.#lineAt(2), text: this.#json(written, 2) });
+    this.#parts.splice(at, 0, partOf(this.#lineAt(2), json, spansOf(json, CELL)));
+    this.isChanged = true;
   }
 
   remove(at: number): void {
-    this.#cells.splice(at, 1);
     this.#parts.splice(at, 1);
     if (this.#parts.length === 0) this.#lastGap = '';
+    this.isChanged = true;
   }
 
   #json(value: unknown, depth: number): string {
+    const compact = JSON.stringify(value);
+    const maxBytes = MAX_GROWTH.factor * compact.length + MAX_GROWTH.bytes;
+    if (!fitsIndented(measureJson(Buffer.from(compact)), maxBytes)) return compact;
     return JSON.stringify(value, null, this.#indent).replaceAll('\n', this.#lineAt(depth));
   }
 
@@ -107,90 +167,46 @@ export function sourceOf({ source }: NotebookCell): string {
   return Array.isArray(source) ? source.join('') : source;
 }
 
-/** A code cell as Jupyter would write it. */
+export function hasTag({ metadata }: NotebookCell, tag: string): boolean {
+  return [metadata?.tags].flat().includes(tag);
+}
+
 export function codeCell(
   id: string,
-  code: string,
+  source: string,
   count: number,
   outputs: readonly unknown[],
 ): NotebookCell {
-  return {
-    cell_type: 'code',
-    execution_count: count,
-    id,
-    metadata: {},
-    outputs: outputs.map(asStored),
-    source: linesOf(code),
-  };
+  return { cell_type: 'code', execution_count: count, id, metadata: {}, outputs, source };
 }
 
-/**
- * Formats an output as Jupyter stores it: with sorted keys, and with text split into lines. This
- * keeps diffs small.
- */
-export function asStored(output: unknown): unknown {
-  const split = (isText: RegExp, fields: object): [string, unknown][] =>
-    Object.entries(fields)
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-      .map(([key, value]) => [
-        key,
-        isText.test(key) && typeof value === 'string' ? linesOf(value) : value,
-      ]);
-  const fields = Object.fromEntries(split(/^text$/, output as object));
-  if (fields['data']) fields['data'] = Object.fromEntries(split(/^text\//, fields['data']));
-  return fields;
+/** A copy of a cell as Jupyter stores it: with sorted keys, and with texts split into lines. */
+function asStored(cell: object): object {
+  const copy = withSortedKeys(cell) as object;
+  splitTexts([copy]);
+  return copy;
 }
 
-function linesOf(text: string): string[] {
-  return text.match(/[^\n]*\n|[^\n]+/g) ?? [];
+function spliced(json: Buffer, { from, to }: Pick<Span, 'from' | 'to'>, text: string): Buffer {
+  return Buffer.concat([json.subarray(0, from), Buffer.from(text), json.subarray(to)]);
 }
 
-function parsed(text: string, name: string): { cells: NotebookCell[]; nbformat_minor: number } {
-  const isCell = (cell: NotebookCell | null): boolean =>
-    typeof cell?.cell_type === 'string' &&
-    [cell.source].flat().every((line) => typeof line === 'string');
-  try {
-    const notebook = JSON.parse(text);
-    if (notebook.nbformat === 4 && notebook.cells.every(isCell)) return notebook;
-  } catch {
-    // The error below covers every kind of damage.
-  }
+function partOf(gap: string, json: Buffer, span: Span): Part {
+  const fields = span.inner
+    .filter(({ key }) => key !== 'outputs' && key !== 'attachments')
+    .map(({ key, from, to }) => [key, JSON.parse(json.toString('utf8', from, to))]);
+  const needsTrust = (memberOf(span, 'outputs')?.inner ?? []).some((output) =>
+    memberOf(output, 'data')?.inner.some(({ key = '' }) => !PASSIVE_TYPE.test(key)),
+  );
+  const cell = Object.fromEntries(fields);
+  return { gap, json: json.subarray(span.from, span.to), cell, needsTrust };
+}
+
+function isCell({ cell_type, source }: NotebookCell): boolean {
+  return typeof cell_type === 'string' && [source].flat().every((line) => typeof line === 'string');
+}
+
+function notNotebook(name: string): NbosError {
   const hint = 'Save it from Jupyter first.';
-  throw new NbosError('file-corrupt', `${name} is not a notebook of nbformat 4`, hint);
-}
-
-/** The values directly inside the object or array that begins at `start` of a valid JSON text. */
-function spansIn(text: string, start: number): Span[] {
-  const token = /["{}[\]:,]|[^\s"{}[\]:,]+/g;
-  token.lastIndex = start + 1;
-  const spans: Span[] = [];
-  let key: string | undefined;
-  let from = -1;
-  let to = -1;
-  for (let depth = 0; ; ) {
-    const { 0: found, index } = token.exec(text)!;
-    if (found === '"') token.lastIndex = endOfString(text, index);
-    if (depth === 0 && found === ':') {
-      key = JSON.parse(text.slice(from, to));
-      from = -1;
-    } else if (depth === 0 && ',]}'.includes(found)) {
-      if (from >= 0) spans.push({ key, from, to });
-      if (found !== ',') return spans;
-      from = -1;
-    } else {
-      if (from < 0) from = index;
-      to = token.lastIndex;
-      depth += Number('{['.includes(found)) - Number('}]'.includes(found));
-    }
-  }
-}
-
-/**
- * Returns the index after the JSON string that begins at `start`. Uses a loop, because a regular
- * expression would overflow the stack on a large output.
- */
-function endOfString(text: string, start: number): number {
-  let at = start + 1;
-  while (text[at] !== '"') at += text[at] === '\\' ? 2 : 1;
-  return at + 1;
+  return new NbosError('file-corrupt', `${name} is not a notebook of nbformat 4`, hint);
 }

@@ -12,38 +12,47 @@ const ODD = `"metadata": {"b": 1.0, "2": 12345678901234567890, "cells": ["\\u00e
 const CELL = `{"cell_type": "code", ${ODD}, "source": "x", "outputs": [ ], "execution_count": null}`;
 const OUTPUT = { output_type: 'stream', name: 'stdout', text: 'a\nb' };
 
+const STORED = { name: 'stdout', output_type: 'stream', text: ['a\n', 'b'] };
+const textOf = ({ bytes }: NotebookText): string => Buffer.concat(bytes.pieces).toString();
+
 for (const [layout, newline] of Object.entries({ compact: '', Unix: '\n ', Windows: '\r\n\t' }))
   test(`edits leave the rest of a ${layout} notebook as it is`, () => {
     const text = `{${newline}${ODD},"cells":[${CELL} , ${CELL}],"nbformat":4,"nbformat_minor":4}`;
-    const notebook = new NotebookText(text, 'a.ipynb');
-    assert.is(notebook.text, text);
+    const notebook = new NotebookText(Buffer.from(text), 'a.ipynb');
+    assert.is(textOf(notebook), text);
     for (const at of [0, 1, 2]) {
       notebook.insert(at, codeCell('new', 'y\nz', 3, [OUTPUT]));
-      const { id, source } = JSON.parse(notebook.text).cells[at];
+      const { id, source } = JSON.parse(textOf(notebook)).cells[at];
       assert.equal([id, source], [undefined, ['y\n', 'z']], 'nbformat 4.4 has no ids');
       notebook.remove(at);
     }
-    assert.is(notebook.text.replaceAll(' ', ''), text.replaceAll(' ', ''));
+    assert.is(textOf(notebook).replaceAll(' ', ''), text.replaceAll(' ', ''));
     notebook.setOutputs(1, 7, [OUTPUT]);
-    assert.is(notebook.text.split(ODD).length, 4);
-    const { outputs, execution_count } = JSON.parse(notebook.text).cells[1];
-    assert.equal([outputs, execution_count], [[OUTPUT], 7]);
+    assert.is(textOf(notebook).split(ODD).length, 4);
+    const { outputs, execution_count } = JSON.parse(textOf(notebook)).cells[1];
+    assert.equal([outputs, execution_count], [[STORED], 7]);
   });
 
 test('a first cell is laid out as Jupyter would', () => {
   const laidOut = (cells: object[]): string =>
     JSON.stringify({ cells, metadata: {}, nbformat: 4, nbformat_minor: 5 }, null, 1);
-  const notebook = new NotebookText(laidOut([]), 'a.ipynb');
+  const notebook = new NotebookText(Buffer.from(laidOut([])), 'a.ipynb');
   const cell = codeCell('a', 'x', 1, [OUTPUT]);
   notebook.insert(0, cell);
-  assert.is(notebook.text, laidOut([cell]));
+  assert.is(textOf(notebook), laidOut([{ ...cell, outputs: [STORED], source: ['x'] }]));
   notebook.remove(0);
-  assert.is(notebook.text, laidOut([]));
+  assert.is(textOf(notebook), laidOut([]));
 });
 
 test('a damaged notebook is refused', () => {
-  for (const text of ['', 'null', '{"nbformat":4}', '{"nbformat":4,"cells":[null]}'])
-    assert.throws(() => new NotebookText(text, 'a.ipynb'), /a.ipynb is not a notebook/);
+  const whole = `{"nbformat":4,"cells":[${CELL}]}`;
+  const torn = [...whole].map((_, end) => whole.slice(0, end));
+  torn.push(`${whole}}`, whole.replace('[ ]', '[<<<<<<< HEAD]'), whole.replace('[ ]', '[1,]'));
+  for (const text of ['', 'null', '{"nbformat":4}', '{"nbformat":4,"cells":[null]}', ...torn])
+    assert.throws(
+      () => new NotebookText(Buffer.from(text), 'a.ipynb'),
+      /a.ipynb is not a notebook/,
+    );
 });
 
 test('an undo of an undo brings back the cells of the state that it returns to', () => {

@@ -1,10 +1,12 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
-import { keepingTrust } from '../../../cli/live/inspect/notebook-trust.ts';
+import { LocalNotebook } from '../../../cli/live/inspect/notebook-file.ts';
+import { codeCell } from '../../../cli/live/inspect/notebook-text.ts';
 import { testWithPart } from '../../skip.ts';
 
 const test = suite('trust in notebooks');
@@ -28,27 +30,65 @@ const isTrusted = (): boolean =>
   python(`print(sign.NotebookNotary().check_signature(read(${JSON.stringify(file)}, 4)))`) ===
   'True\n';
 
-function write(text: string): void {
-  const output = { output_type: 'display_data', data: { 'text/html': text }, metadata: {} };
-  const cell = { cell_type: 'code', id: 'a', source: '', metadata: {}, execution_count: 1 };
-  const cells = [{ ...cell, outputs: [output] }];
-  writeFileSync(file, JSON.stringify({ nbformat: 4, nbformat_minor: 5, metadata: {}, cells }));
+const sign = (): string => python(`sign.NotebookNotary().sign(read(${JSON.stringify(file)}, 4))`);
+const shows = (type: string): object[] => [
+  { output_type: 'display_data', data: { [type]: 'a\n"é"' }, metadata: { flags: [true, null] } },
+];
+
+/** The metadata has what a signature leaves out, and numbers that JavaScript would change. */
+function write(type: string): void {
+  const cells = [{ ...codeCell('a', '', 1, shows(type)), metadata: { trusted: true } }];
+  const text = JSON.stringify({ nbformat: 4, nbformat_minor: 5, cells });
+  const metadata = '"signature": "x", "b": 1.0, "a": [1e-7, 12345678901234567890]';
+  writeFileSync(file, `{"metadata": {${metadata}}, ${text.slice(1)}`);
 }
 
-testWithPart(test, missing, 'a notebook is trusted after a change when it was before', async () => {
-  write('of a stranger');
-  assert.ok(await keepingTrust(file, async () => write('changed')));
+/** Returns the notes for the user, and the requests to the gateway. */
+async function append(type: string): Promise<{ notes: string[]; requests: object[] }> {
+  const notes: string[] = [];
+  const requests: object[] = [];
+  const send = async (_: string, { body }: { body?: unknown } = {}): Promise<string> => {
+    requests.push(Object(body));
+    return '';
+  };
+  await new LocalNotebook(file, { send }, (text) => notes.push(text)).change((notebook) =>
+    notebook.insert(0, codeCell(`c${notebook.cells.length}`, '', 2, shows(type))),
+  );
+  return { notes, requests };
+}
+
+const hashOfFile = (): string => createHash('sha256').update(readFileSync(file)).digest('hex');
+
+testWithPart(test, missing, 'a changed notebook is trusted exactly if it was before', async () => {
+  write('text/html');
   assert.not(isTrusted());
-  python(`sign.NotebookNotary().sign(read(${JSON.stringify(file)}, 4))`);
-  assert.ok(isTrusted());
-  assert.ok(await keepingTrust(file, async () => write('changed again')));
+  const from = hashOfFile();
+  assert.equal(await append('text/html'), { notes: [], requests: [{ from, to: hashOfFile() }] });
+  assert.not(isTrusted());
+  sign();
+  for (const type of ['text/plain', 'application/javascript']) {
+    await append(type);
+    assert.ok(isTrusted(), type);
+  }
+});
+
+testWithPart(test, missing, 'the first figure of a notebook is trusted', async () => {
+  write('image/png');
+  assert.not(isTrusted());
+  const { requests } = await append('text/html');
+  assert.equal(requests, [{ from: undefined, to: hashOfFile() }]);
   assert.ok(isTrusted());
 });
 
-test('without Jupyter nobody knows', async () => {
-  let changes = 0;
-  assert.not(await keepingTrust(join(folder, 'none.ipynb'), async () => void changes++));
-  assert.is(changes, 1);
+testWithPart(test, missing, 'without a python3, a change advises jupyter trust', async () => {
+  write('text/html');
+  sign();
+  const path = process.env['PATH'];
+  process.env['PATH'] = folder;
+  const { notes } = await append('text/html').finally(() => {
+    process.env['PATH'] = path;
+  });
+  assert.match(notes.join(), 'jupyter trust');
 });
 
 test.run();

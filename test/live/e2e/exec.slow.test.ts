@@ -1,7 +1,17 @@
-import { spawn } from 'node:child_process';
+// time-limit: 600 s
+import { spawn, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -48,9 +58,14 @@ test.after(async () => {
 });
 
 /** Starts a command as the administrator in the workspace, or on a laptop with a stored login. */
-function start(words: string[], { input = '', cwd = workspace } = {}) {
+function start(words: string[], { input = '', cwd = workspace, state = 'state' } = {}) {
   const address = cwd === laptop ? {} : { NBOS_URL: system.url, NBOS_TOKEN: system.token };
-  const env = { PATH: process.env['PATH'], XDG_STATE_HOME: join(top, 'state'), ...address };
+  const env = {
+    PATH: process.env['PATH'],
+    XDG_STATE_HOME: join(top, state),
+    JUPYTER_DATA_DIR: top,
+    ...address,
+  };
   const child = spawn(process.execPath, [PROGRAM, ...words], { cwd, env });
   child.stdin.end(input);
   const printed = { stdout: '', stderr: '' };
@@ -178,7 +193,7 @@ testWithPart(
     await running.shows('begun');
     const { client } = await inLab('a.ipynb');
     gate.open();
-    assert.match((await client.run('print(x)')).text, /^8$/m);
+    assert.match((await client.run('print(x)')).text, /(^|\D)8\n$/);
     assert.equal(await running.ended.then(({ status, stdout }) => [status, stdout]), [
       0,
       'begun\n',
@@ -488,9 +503,9 @@ for (const name of ['log.ipynb', 'server:far-log.ipynb'])
     await run('%undo');
     assert.match((await append('%keep start')).stderr, 'is not added');
     await append('data.clear()');
-    assert.match((await append('data[0]')).stderr, 'has failed, so it is not added');
-    assert.equal(sourcesIn(file), ['data = [1, 2, 3]', 'data.clear()']);
-    assert.match((await run('%undo start')).stderr, 'removed 1 appended cell');
+    assert.match((await append('data[0]')).stderr, 'has failed');
+    assert.equal(sourcesIn(file), ['data = [1, 2, 3]', 'data.clear()', 'data[0]']);
+    assert.match((await run('%undo start')).stderr, 'removed 2 appended cells');
     await run('len(data)');
     await Promise.all([append('sum(data)'), append('sum(data)')]);
     assert.equal(shownIn(file), ['', '6', '6']);
@@ -504,5 +519,114 @@ for (const name of ['log.ipynb', 'server:far-log.ipynb'])
     for (const code of ['other = 1', '%undo 0']) assert.is((await run(code)).status, 0);
     assert.equal(sourcesIn(file), ['data = [1, 2, 3]', 'max(data)'], 'cells before a restart stay');
   });
+
+for (const name of ['two.ipynb', 'server:far-two.ipynb'])
+  check(`two agents with their own state lose no cell of ${name}`, async () => {
+    const agents = ['ann', 'bob'];
+    const codesOf = (agent: string): string[] => [1, 2, 3].map((at) => `${agent}${at} = ${at}`);
+    const large = `display({'image/png': 'A' * 3_000_000}, raw=True)`;
+    await works(['exec', name, '--create', '--append', large]);
+    await Promise.all(
+      agents.map(async (state) => {
+        for (const code of codesOf(state)) await works(['exec', name, '--append', code], { state });
+      }),
+    );
+    const appended = sourcesIn(name.replace('server:', '')).slice(1);
+    assert.equal(appended.sort(), agents.flatMap(codesOf));
+    await works(['shutdown', name, '--delete']);
+  });
+
+check('a failed --append stays in the file until it is undone', async () => {
+  const name = 'prices.ipynb';
+  const append = (code: string) => nbos(['exec', name, '--create', '--append', code]);
+  const convert = (sum: string) => `prices = [p / 100 for p in prices]\nprint(${sum}(prices))`;
+  await append('prices = [100, 200]');
+  assert.match((await append('print(prices')).stderr, 'has not run, so it is not added');
+  assert.match((await append(convert('summ'))).stderr, 'Run %undo before you send a correction');
+  assert.equal(cellsIn(name)[1]!.metadata, { tags: ['raises-exception'] });
+  await append(convert('sum'));
+  const shown = shownIn(name);
+  await works(['exec', name, '--cells', 'all']);
+  assert.equal([shownIn(name), shown[2]], [shown, '0.03'], 'the file reruns to what it shows');
+  await append(convert('summ'));
+  await works(['exec', name, '%undo']);
+  assert.is(cellsIn(name).length, 3);
+  await works(['exec', name, 'rate = 2']);
+  const unmade = await append('[p * rate for p in prices]');
+  assert.match(unmade.stderr, 'no earlier cell of prices.ipynb makes rate, so');
+  assert.not.match((await append('len(prices)')).stderr, 'no earlier cell');
+});
+
+check(
+  '--cells skips a cell with the tag skip-execution, and updates earlier displays',
+  async () => {
+    const name = 'tags.ipynb';
+    const show = "print('a'); status = display('begun', display_id=True)";
+    writeNotebook(name, [show, 'status = None', "status.update('done')"]);
+    const cells = cellsIn(name);
+    cells[1]!.metadata = { tags: ['skip-execution'] };
+    writeFileSync(join(workspace, name), JSON.stringify({ cells, ...NOTEBOOK }));
+    assert.match((await nbos(['exec', name, '--cells', 'all'])).stderr, /cell 2 .* skipped/);
+    assert.equal(shownIn(name), ["'done'", '', '']);
+    await works(['exec', name, '--append', "status.display('again')"]);
+    assert.equal(shownIn(name), ["'again'", '', '', "'again'"]);
+    await works(['exec', name, '--append', "status.update('last')"]);
+    assert.equal(shownIn(name), ["'last'", '', '', "'last'", '']);
+    assert.not.match(JSON.stringify(cellsIn(name)).replace(show, ''), 'display_id"');
+  },
+);
+
+check('--cells writes the outputs of earlier cells while a long cell runs', async () => {
+  const name = 'early.ipynb';
+  const gate = gateIn(top);
+  const short = Array.from({ length: 70 }, (_, at) => `${at}`);
+  writeNotebook(name, [...short, gate.waits]);
+  const running = start(['exec', name, '--cells', 'all']);
+  const isWritten = async () => shownIn(name)[69] === '69';
+  // The file does not parse while it is being written.
+  await system.until('it is written', () => isWritten().catch(() => false));
+  gate.open();
+  assert.is((await running.ended).status, 0);
+  assert.equal(shownIn(name), [...short, '']);
+});
+
+check("an undone cell's large output leaves the journal, and returns with the cell", async () => {
+  const name = 'undone.ipynb';
+  const run = (...words: string[]) => works(['exec', name, ...words], { state: 'undone' });
+  await run('--create', '--append', `display({'image/png': 'A' * 2_000_000}, raw=True)`);
+  const before = cellsIn(name);
+  await run('%undo');
+  const folder = join(top, 'undone/nbos/cells');
+  const [journal] = readdirSync(folder).filter((each) => each.endsWith('.json'));
+  assert.ok(statSync(join(folder, journal!)).size < 10_000);
+  await run('%undo');
+  assert.equal(cellsIn(name), before);
+});
+
+check("the server's JupyterLab trusts the figures that an agent appends", async () => {
+  const html = `display({'text/html': '<script></script>'}, raw=True)`;
+  for (const name of ['figure.ipynb', 'server:far-figure.ipynb']) {
+    for (const code of [html, 'x = 1']) await works(['exec', name, '--create', '--append', code]);
+    const url = `/api/contents/${name.replace('server:', '')}`;
+    const { content } = await system.json<{ content: { cells: NotebookCell[] } }>(url);
+    assert.equal(content.cells[0]!.metadata, { trusted: true });
+  }
+});
+
+const mayMount = spawnSync('unshare', ['--mount', 'true']).status === 0;
+const missingTmpfs = missingKernel || (mayMount ? '' : 'a small tmpfs cannot be mounted here');
+testWithPart(test, missingTmpfs, '--create on a full disk leaves no file', async () => {
+  const cwd = join(workspace, 'small');
+  mkdirSync(cwd);
+  assert.is(spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=64k', 'tmpfs', cwd]).status, 0);
+  try {
+    writeFileSync(join(cwd, 'filler'), Buffer.alloc(64 * 1024));
+    const full = await nbos(['exec', 'new.ipynb', '--create', '--append', 'x = 1'], { cwd });
+    assert.match(full.stderr, 'no space is left');
+    assert.equal(readdirSync(cwd), ['filler']);
+  } finally {
+    spawnSync('umount', [cwd]);
+  }
+});
 
 test.run();
