@@ -146,15 +146,6 @@ const POLICY = z.strictObject({
 });
 
 /**
- * Schema for policy objects that scripts pass in. For backward compatibility, it allows any name
- * and does not require a summary.
- */
-const SCRIPT_POLICY = POLICY.extend({
-  name: z.string('expected a name'),
-  summary: z.string('expected one sentence').optional(),
-});
-
-/**
  * Policy names that users' files may not use. Newer built-in names are not reserved, because
  * existing files may already use them.
  */
@@ -168,9 +159,7 @@ export function checkPolicy(value: unknown, where: string): Policy {
       `${where}: its default export is not a policy`,
       'End the file with `export default { name: …, … } satisfies Policy`.',
     );
-  const policy = checkMembers(value, where);
-  const fault = misfit(policy);
-  if (fault !== undefined) throw new NbosError('policy-invalid', `${where}: ${fault}`);
+  const policy = checkTraits(checkMembers(value, where), where);
   if (RESERVED_NAMES.includes(policy.name) && POLICIES[policy.name] !== policy)
     throw new NbosError(
       'policy-invalid',
@@ -179,13 +168,13 @@ export function checkPolicy(value: unknown, where: string): Policy {
   return policy;
 }
 
-/** Policy objects that already caused a warning, so that running one repeatedly warns only once. */
-const warnedAbout = new WeakSet<object>();
+function checkTraits(policy: Policy, where: string): Policy {
+  const fault = misfit(policy);
+  if (fault !== undefined) throw new NbosError('policy-invalid', `${where}: ${fault}`);
+  return policy;
+}
 
-/**
- * Validates a policy object from a script, and wraps its functions with `guardPolicy`.
- * Contradictory fields only cause a warning, because earlier releases accepted such objects.
- */
+/** Validates a policy object from a script, and wraps its functions with `guardPolicy`. */
 export function adoptPolicy(value: unknown): Policy {
   if (typeof value !== 'object' || value === null)
     throw new NbosError(
@@ -193,18 +182,11 @@ export function adoptPolicy(value: unknown): Policy {
       `policy: found ${String(value)}; expected a name, a path or a policy object`,
     );
   const where = `policy ${(value as Partial<Policy>).name ?? 'without a name'}`;
-  const policy = checkMembers(value, where, SCRIPT_POLICY);
-  const fault = misfit(policy);
-  if (fault !== undefined && !warnedAbout.has(policy)) {
-    warnedAbout.add(policy);
-    const warning = `${where}: ${fault}. The policy runs, but its results may be wrong.`;
-    process.emitWarning(warning, { code: 'policy-invalid' });
-  }
-  return guardPolicy(policy, where);
+  return guardPolicy(checkTraits(checkMembers(value, where), where), where);
 }
 
-function checkMembers(value: object, where: string, shape: z.ZodObject = POLICY): Policy {
-  const result = shape.safeParse(value);
+function checkMembers(value: object, where: string): Policy {
+  const result = POLICY.safeParse(value);
   if (!result.success) {
     const issue = result.error.issues[0]!;
     if (issue.code === 'unrecognized_keys')

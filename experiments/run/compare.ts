@@ -6,7 +6,7 @@ import type { Policy } from '../../core/policies/policy.ts';
 import { DEFAULT_REPORTS, type ReportName } from '../../core/record/columns.ts';
 import { resolvePolicy } from '../../sim/policy-file.ts';
 import type { Summary } from '../../sim/record/summary.ts';
-import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input.ts';
+import { refuseUnknownKeys, scriptConfig } from '../../traces/files/script-input.ts';
 import type { Trace } from '../../traces/native/trace.ts';
 import type { Names } from '../figures/drawing/series-styles.ts';
 import { MAX_SEEDS } from '../matrix/limits.ts';
@@ -89,7 +89,7 @@ export interface ComparedPolicies extends Comparison {
  */
 export async function compare(options: CompareOptions): Promise<ComparedPolicies> {
   const { out, replace = false, signal, jobs = 0, onProgress } = options;
-  warnOfUnknownKeys('compare()', options, KEYS.split(' '));
+  refuseUnknownKeys('compare()', options, KEYS.split(' '));
   const matrix = await matrixOf({ ...options, config: scriptConfig('compare()', options.config) });
   if (out !== undefined && holdsResults(out) && !replace)
     throw new NbosError(

@@ -6,7 +6,7 @@ import {
   type SimulateOptions,
   simulate as simulateRun,
 } from '../../sim/simulate.ts';
-import { scriptConfig, warnOfUnknownKeys } from '../../traces/files/script-input.ts';
+import { refuseUnknownKeys, scriptConfig } from '../../traces/files/script-input.ts';
 
 /** Options of `simulate`: the trace, the scheduling policy, and any options to override. */
 export interface SimulateRequest extends Omit<SimulateOptions, 'policy' | 'config'> {
@@ -24,7 +24,7 @@ const KEYS =
  * `policy-unknown`, `policy-invalid`, `config-bad-value`.
  */
 export async function simulate(request: SimulateRequest): Promise<RunResult> {
-  warnOfUnknownKeys('simulate()', request, KEYS.split(' '));
+  refuseUnknownKeys('simulate()', request, KEYS.split(' '));
   const { policy: given, config, ...rest } = request;
   const chosen = scriptConfig('simulate()', config);
   const policy =

@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { hostTypesOf } from '../../core/config/config.ts';
@@ -96,14 +95,13 @@ test('culling-saved holds its GPUs while it writes its state, and its next cell 
 test("a user's file may be named culling-saved, and a script's policy is checked like a file", () => {
   checkPolicy({ ...reservation, name: 'culling-saved' }, 'mine.ts');
   adoptPolicy({ ...reservation });
-  adoptPolicy({ ...reservation, name: 'My policy', summary: undefined });
+  assert.throws(() => adoptPolicy({ ...reservation, summary: undefined }), /summary/);
   assert.throws(() => adoptPolicy({ ...reservation, ontimer: () => [] }), /member "ontimer"/);
 });
 
-test("a script's policy whose traits do not fit together is accepted with a warning", async () => {
-  const warned = once(process, 'warning');
-  adoptPolicy({ ...reservation, migrates: true });
-  assert.match(String(await warned), /policy reservation: migrates: true cannot work.*policy runs/);
+test('adoptPolicy refuses a policy whose traits do not fit together', () => {
+  const misfit = { ...reservation, migrates: true };
+  assert.throws(() => adoptPolicy(misfit), /policy reservation: migrates: true cannot work/);
 });
 
 test('hours waited include suspension, also in a run that is cut', async () => {

@@ -2,7 +2,7 @@ import { basename } from 'node:path';
 import type { HostType } from '../../core/config/options.ts';
 import { NbosError } from '../../core/errors.ts';
 import { kindOf, type OnProgress } from '../files/input.ts';
-import { warnOfUnknownKeys } from '../files/script-input.ts';
+import { refuseUnknownKeys } from '../files/script-input.ts';
 import { NoteList } from '../native/notes.ts';
 import { fitToHosts } from '../native/oversize.ts';
 import { scaleArrivals, splitSessions } from '../native/sample.ts';
@@ -67,7 +67,7 @@ export async function loadTrace(path: string, options: LoadOptions = {}): Promis
   const { format = 'auto', hostTypes, name, source, licence, onProgress, ...rest } = options;
   const { faults = new FaultList(rest.badRows === 'drop'), ...given } = rest;
   const resolved = resolveImportOptions(given as Partial<Record<ImportOptionName, never>>);
-  warnOfUnknownKeys('loadTrace()', given, [...Object.keys(resolved), 'format']);
+  refuseUnknownKeys('loadTrace()', given, [...Object.keys(resolved), 'format']);
   kindOf(path);
   // --columns normally selects the generic 'columns' format. If it names only memory and load, keep
   // the given or detected format, and add those columns to it.
