@@ -550,6 +550,9 @@ function provisionerOf(elastic: ElasticOptions, options: GatewayOptions, limits:
 
 /** Why a host's configuration does not match this gateway's; '' if it matches. */
 function foreign(hello: AgentHello, { leadership, workspace: { folder: ours } }: GatewayOptions) {
+  // Such an agent would run cells without their GPUs.
+  if (hello.knowsAskedGpus !== true)
+    return 'its agent is too old. Install NotebookOS 0.8.0 or later on that host, and start its agent again';
   // Without hosts that elect a leader (`--voters`), two gateways would both serve, each with some
   // of the hosts.
   if (hello.hasOtherGateways === true && leadership === undefined)

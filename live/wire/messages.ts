@@ -545,11 +545,10 @@ export interface AgentHello {
   hasContainers?: boolean | undefined;
   /** The Docker network of kernels, if containers can reach each other on it. */
   openNetwork?: string | undefined;
-  /** The agent can suspend a running cell. */
+  /** Always true, as is `checksNeed`. Only a gateway of 0.8.0 reads them. */
   suspends?: boolean;
-  /** The agent checks whether a cell that is `onDemand` needs GPUs. Absent before 0.4.0. */
   checksNeed?: boolean;
-  /** The agent never runs a cell that `asksForGpus` without them. Absent before 0.7.0. */
+  /** Always true. The gateway refuses an agent without it as too old. */
   knowsAskedGpus?: boolean;
   /** The agent answers `describe-setup`. Absent with containers, and before 0.7.0. */
   describesSetup?: boolean;

@@ -57,12 +57,6 @@ export class Allowance {
     return hosts.all().some(({ hello }) => startsWithoutGpus(takeGpus, hello));
   }
 
-  /** Whether this host finds out that the cell needs GPUs before it runs the cell without any. */
-  checksNeed(host: string, { submit }: Cell): boolean {
-    const hello = this.#options.hosts.get(host)?.hello;
-    return (submit.asksForGpus ? hello?.knowsAskedGpus : hello?.checksNeed) === true;
-  }
-
   max(kernel: LiveKernel): number {
     const { gpus, gpuHours } = this.#options.quotas.usageOf(kernel.meta.userId);
     if (gpuHours.most > 0 && gpuHours.used >= gpuHours.most) return 0;

@@ -131,10 +131,7 @@ export class CellLimits {
     const now = loop.now();
     const execution = executionOf(loop, cell);
     const seenMs = execution === undefined ? 0 : stoodStillMs(execution, now);
-    // Agents of 0.2.0 do not report suspended time, so count from this gateway's start (time 0).
-    const isUnknown = position.suspendedMs === undefined && loop.core.state.takesTurns;
-    const since = isUnknown ? Math.max(0, cell.startedAt) : cell.startedAt;
-    return now - since - Math.max(seenMs, position.suspendedMs ?? 0);
+    return now - cell.startedAt - Math.max(seenMs, position.suspendedMs ?? 0);
   }
 
   /**

@@ -295,13 +295,6 @@ export class Cells {
     const cell = kernel?.cells.get(number);
     if (kernel === undefined || cell === undefined) return;
     const memberOf = (): number => kernel.memberOfContainer(container)?.member ?? 0;
-    const host = kernel.memberOfContainer(container)?.host;
-    const needsCheck =
-      cell.submit.onDemand && bits === 0 && cell.ticket === ticket && isUnstarted(cell);
-    if (needsCheck && host !== undefined && !this.#options.allowance.checksNeed(host, cell)) {
-      this.yielded(kernel, number, cell.attempt, 1, `${host} does not check what cells need`);
-      return;
-    }
     const start = (): void => {
       const where = { member: memberOf(), devices: devicesIn(bits) };
       this.step(kernel, cell, { kind: 'placed', ...where, hasLog: this.#hasLog(kernel) });

@@ -9,9 +9,9 @@ import { hintsOf, needOfGpus } from '../kernels/request.ts';
 export const TAKE_GPUS = ['auto', 'when-needed', 'always'] as const;
 export type TakeGpus = (typeof TAKE_GPUS)[number];
 
-/** Whether cells start without GPUs on this host. An older agent would just run them so. */
+/** Whether cells start without GPUs on this host. */
 export function startsWithoutGpus(setting: TakeGpus, host: AgentHello | undefined): boolean {
-  if (setting === 'always' || host?.checksNeed !== true) return false;
+  if (setting === 'always' || host === undefined) return false;
   return setting === 'when-needed' || (host.gpus > 0 && host.hasSimulatedGpus !== true);
 }
 

@@ -52,9 +52,8 @@ export class Suspensions {
     const host = hosts.get(kernel?.members.get(cell?.executor ?? 0)?.host ?? '');
     const runs = cell?.state === 'running' && cell.ticket === ticket && host !== undefined;
     if (effect.kind === 'park-execution') {
-      if (!runs || host.hello?.suspends !== true) {
-        const why = runs ? 'unparkable' : 'busy';
-        loop.post({ kind: 'suspension-refused', execution, ticket, why });
+      if (!runs) {
+        loop.post({ kind: 'suspension-refused', execution, ticket, why: 'busy' });
         return;
       }
       this.#maxMb.set(cell, effect.mostMb);

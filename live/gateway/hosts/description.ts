@@ -18,21 +18,11 @@ export function isLabel(gpuType: string): boolean {
 
 /** The names and sizes of a host's first `most` GPUs; undefined unless they are real. */
 export function gpuListOf(hello: AgentHello, max = MAX_DEVICES): GpuList | undefined {
-  const gpus = (hello.gpuList ?? listOfOlderAgent(hello)).slice(0, max);
+  const gpus = (hello.gpuList ?? []).slice(0, max);
   if (gpus.length === 0) return undefined;
   const gpuModels = gpus.map(({ model }) => model);
   const gpuSizesMb = gpus.map(({ memoryMb }) => memoryMb);
   return { gpuType: [...new Set(gpuModels)].join(' + '), gpuModels, gpuSizesMb };
-}
-
-/** Lists the GPUs of an agent before 0.6.0, which sends each model once, as "NAME, SIZE GB". */
-function listOfOlderAgent({ gpus, gpuModels, gpuReport }: AgentHello) {
-  if (gpuModels === undefined) return [];
-  const model = gpuModels.length === 1 ? gpuModels[0]!.split(',')[0]! : 'GPU';
-  return Array.from({ length: gpus }, (_, gpu) => ({
-    model,
-    memoryMb: gpuReport?.gpus[gpu]?.totalMb ?? 0,
-  }));
 }
 
 /**

@@ -135,6 +135,7 @@ const RECORD = z.object({
 /** A job's request and progress, which are stored so that the job survives a gateway restart. */
 export type JobRecord = z.infer<typeof RECORD>;
 
+/** Releases up to 0.8.0 stored some waiting jobs with a made-up end, and `isUnfinished`. */
 const STORED_JOB = RECORD.extend({ isUnfinished: z.literal(true).optional() });
 type StoredJob = z.infer<typeof STORED_JOB>;
 export const STORED = z.object({ v: z.literal(1), jobs: z.array(STORED_JOB) });
@@ -143,18 +144,6 @@ export type StoredJobs = z.infer<typeof STORED>;
 /** A new kernel id that begins with the job's id, so that kernel commands accept the job's id. */
 export function newKernelId(job: string): string {
   return job + randomUUID().slice(job.length);
-}
-
-/**
- * A waiting job is stored so that a gateway of 0.3.0 can take over. That version never orders a
- * start, so it must not find the job's kernel. If it would run the job wrongly, it finds an end.
- */
-export function toStored(record: JobRecord): StoredJob {
-  if (record.isSent || record.end !== undefined) return record;
-  if (!record.envNames && !record.parameters && !record.isHeld)
-    return { ...record, kernel: newKernelId(record.id) };
-  const end = { at: record.submittedAt, exitCode: null, reason: 'it needs NotebookOS 0.4.0' };
-  return { ...record, end, isUnfinished: true };
 }
 
 /** An attempt that has not begun ends with its gateway, so the job gets a new kernel. */

@@ -26,7 +26,6 @@ export interface Size {
 type Machine = Size & { readonly gpus: number; readonly gpuList?: GpuList | undefined };
 type Asked = RoleFields & Pick<JobRecord, 'cpus' | 'memoryMb' | 'gpuType'>;
 
-/** Agents of 0.3.0 report only nominal sizes. */
 export function machineOf(host: LiveHost | undefined): Machine | undefined {
   if (host?.hello === undefined) return undefined;
   const { gpus, cpuMillis, memoryMb, machine } = host.hello;

@@ -4,7 +4,7 @@ import { NbosError } from '../../../core/errors.ts';
 import { writeWhole } from '../../files/write-whole.ts';
 import { stateFile } from '../state-file.ts';
 import { Waiters } from '../waiters.ts';
-import { type JobRecord, STORED, type StoredJobs, toStored } from './record.ts';
+import { type JobRecord, STORED, type StoredJobs } from './record.ts';
 
 /** Where the list of all users' jobs is kept. */
 export interface JobsFile {
@@ -90,7 +90,7 @@ export class JobStore {
     while (latest.tried < latest.made && !this.#isClosed) {
       const change = latest.made;
       try {
-        await file.write(`${JSON.stringify({ v: 1, jobs: records().map(toStored) })}\n`);
+        await file.write(`${JSON.stringify({ v: 1, jobs: records() })}\n`);
         latest.written = change;
         await file.share();
         latest.stored = change;

@@ -239,26 +239,20 @@ test('weights and priorities reach the scheduler, and outlive the gateway with w
   assert.equal([share().weight, share().priority, share().lately > 0], [2, -1, true]);
 });
 
-for (const [what, code, isOld] of [
-  ['an agent of the last release', `${ALL}hang`, true],
-  ['a process that cannot be parked', `${ALL}# unparkable\nhang`, false],
-] as const)
-  test(`${what} keeps its cell running`, async () => {
-    kit = startKit({ ...OPTIONS, connected: [] });
-    kit.agents.isOld = isOld;
-    kit.agents.hello('h1');
-    const [long, quick] = [await notebook('long'), await notebook('quick')];
-    const training = long.client.run(code, PERSON);
-    await pause(61_000);
-    const cell = quick.client.run(`${ALL}print 1`);
-    await pause(30_000);
-    if (!isOld)
-      assert.match(lines(long.client, training).join(), 'suspended: it has a process group');
-    assert.equal(quick.client.of(cell, 'execute_reply'), []);
-    assert.is(kit.agents.requests.filter(({ t }) => t === 'suspend-cell').length, isOld ? 0 : 1);
-    kit.agents.end(long.id);
-    assert.is((await quick.client.reply(cell))['status'], 'ok');
-  });
+test('a process that cannot be parked keeps its cell running', async () => {
+  kit = startKit({ ...OPTIONS, connected: [] });
+  kit.agents.hello('h1');
+  const [long, quick] = [await notebook('long'), await notebook('quick')];
+  const training = long.client.run(`${ALL}# unparkable\nhang`, PERSON);
+  await pause(61_000);
+  const cell = quick.client.run(`${ALL}print 1`);
+  await pause(30_000);
+  assert.match(lines(long.client, training).join(), 'suspended: it has a process group');
+  assert.equal(quick.client.of(cell, 'execute_reply'), []);
+  assert.is(kit.agents.requests.filter(({ t }) => t === 'suspend-cell').length, 1);
+  kit.agents.end(long.id);
+  assert.is((await quick.client.reply(cell))['status'], 'ok');
+});
 
 test('keeps its duration and gives a reason after a gateway restart', async () => {
   const { long, quick } = await suspended();

@@ -109,6 +109,7 @@ test('a host with plain processes and a second user exclude each other', async (
       pid: 1,
       peer: 'tcp://127.0.0.1:1',
       hasContainers,
+      knowsAskedGpus: host !== 'old',
       key: keys.publicKey,
       proof: keyProof(keys, serverKey, 'agent'),
       gpus: 0,
@@ -140,6 +141,8 @@ test('a host with plain processes and a second user exclude each other', async (
   try {
     const client = new AdminClient(kept);
     await client.addToken('ann', false);
+    assert.match(await joins('old', true), /too old. Install NotebookOS 0.8.0/);
+    links.pop()!.close();
     assert.is(await joins('docker', true), '');
     assert.match(
       await joins('plain', false),

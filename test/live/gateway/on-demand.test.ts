@@ -125,30 +125,25 @@ test('an interrupt that crosses the request for GPUs is not lost', async () => {
   assert.not.ok(kit.agents.begun.has(cell));
 });
 
-test('whole GPUs are taken once the process is ready, but at once on an agent of 0.6', async () => {
+test('whole GPUs are taken once the process is ready', async () => {
   start();
   const { client } = await notebook();
   const heldWhilePreparing: number[] = [];
   kit.agents.beforeYield = () => void heldWhilePreparing.push(allocated());
   await client.reply(client.run('%%gpus 2\na'));
-  kit.controlPlane.hosts.all()[0]!.hello!.knowsAskedGpus = false;
-  await client.reply(client.run('%%gpus 2\nb'));
   assert.equal(heldWhilePreparing, [0]);
-  assert.equal(ended, ['completed 2', 'completed 2']);
+  assert.equal(ended, ['completed 2']);
 });
 
-test('on an agent of 0.3 every cell has GPUs, and auto leaves simulated GPUs alone', async () => {
+test('startsWithoutGpus under auto leaves simulated GPUs alone', async () => {
   start({ hosts: 2 });
-  const { id, client } = await notebook();
+  const { id } = await notebook();
   const hello = kit.controlPlane.hosts.get(kit.controlPlane.table.get(id)!.front()!.host)!.hello!;
   const simulated = { ...hello, hasSimulatedGpus: true };
   assert.equal(
     TAKE_GPUS.filter((each) => startsWithoutGpus(each, simulated)),
     ['when-needed'],
   );
-  hello.checksNeed = false;
-  await client.reply(client.run('plain'));
-  assert.equal(ended, ['completed 1']);
 });
 
 test.run();
