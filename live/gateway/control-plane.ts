@@ -121,6 +121,8 @@ export interface Witness {
   readonly observers: readonly ((event: Event, effects: readonly Effect[]) => void)[];
   /** Called when a kernel gets its session number in the scheduler, or is renamed. */
   named(kernel: LiveKernel): void;
+  /** Called at each check of the hosts' heartbeats. */
+  tick(): void;
   /** A cell or job has ended. `owner` is given for a job. */
   ended(session: number, cell: number, outcome: Outcome, owner?: string): void;
   /** A kernel was deleted. */
@@ -385,7 +387,10 @@ export class ControlPlane {
   #hostEvents(): HostEvents {
     return {
       awaits: (host, silentMs) => isAwaited(this, host, silentMs, this.#giveUp),
-      checked: () => this.gaps.check(),
+      checked: () => {
+        this.gaps.check();
+        this.#witness.tick?.();
+      },
       // A host may fall silent after it declined a cell, but before it told the gateway. The other
       // replicas' Raft logs show that, so that the cell can be scheduled again.
       suspected: ({ id }) => {

@@ -642,6 +642,7 @@ function recordingOf(
       controlPlane.quotas.observe,
       cellLog(table, hosts, log),
     ],
+    tick: () => facts.tick(),
     ended: (session, cell, outcome, owner) =>
       journal.outcome({ session, cell, at: loop.now(), outcome }, owner),
     named: (kernel) => {
@@ -660,7 +661,6 @@ function recordingOf(
         .catch((error) => log.warn({ err: error }, 'the run folder was not written')),
     close: async () => {
       metrics.end();
-      facts.close();
       clearInterval(savingQuotas);
       controlPlane.quotas.save();
       await journal.close();

@@ -213,12 +213,17 @@ export class WaitNotices {
       const all = notices.take().filter((each) => !kernel.isJob || concernsJobs(each));
       for (const each of all.filter((each) => !isWarning(each))) {
         const id = `nbos-${each.kind}-${cell.cell}`;
-        const message = displayNote(noteFor(each), {
-          parent: headerOf(cell),
-          session: kernel.id,
-          id,
-          isUpdate: false,
-        });
+        const { kind, text } = noteFor(each);
+        // A client that prints plain text would otherwise begin the cell's output on the same line.
+        const message = displayNote(
+          { kind, text: `${text}\n` },
+          {
+            parent: headerOf(cell),
+            session: kernel.id,
+            id,
+            isUpdate: false,
+          },
+        );
         this.#delivery.broadcast(kernel, message, cell.cell);
       }
       this.#warn(kernel, cell, all.filter(isWarning));

@@ -21,13 +21,18 @@ export class FactsRecorder {
   readonly #options: FactsRecorderOptions;
   /** by kernel: its last line as JSON, without the time */
   readonly #written = new WeakMap<LiveKernel, string>();
-  readonly #timer: NodeJS.Timeout;
+  #sampledAt = 0;
 
   constructor(options: FactsRecorderOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => {
-      for (const kernel of options.table) this.record(kernel);
-    }, SAMPLE_MS).unref();
+  }
+
+  /** Call several times a second. It has no timer of its own, which would wake an idle gateway. */
+  tick(): void {
+    const { loop, table } = this.#options;
+    if (loop.now() - this.#sampledAt < SAMPLE_MS) return;
+    this.#sampledAt = loop.now();
+    for (const kernel of table) this.record(kernel);
   }
 
   /** Writes a line if the kernel's facts have changed. */
@@ -42,9 +47,5 @@ export class FactsRecorder {
     if (this.#written.get(kernel) === text) return;
     this.#written.set(kernel, text);
     journal.kernel({ session: kernel.session, at: loop.now(), ...known });
-  }
-
-  close(): void {
-    clearInterval(this.#timer);
   }
 }

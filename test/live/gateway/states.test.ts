@@ -41,7 +41,6 @@ const BOSS = { id: 'boss', admin: true };
 const ONE_GPU: KitOptions = { hosts: 1, policy: shared, config: { gpusPerHost: 1, replicas: 1 } };
 let kit: Kit;
 let lines: JournalLine[];
-let recorder: FactsRecorder;
 
 /** Starts a gateway whose journal is `lines`. */
 function start(options: KitOptions = ONE_GPU): void {
@@ -50,7 +49,7 @@ function start(options: KitOptions = ONE_GPU): void {
   const witness: KitOptions['witness'] = ({ loop, table, states }) => {
     const kernel = (known: object) =>
       void lines.push({ t: 'kernel', user, ...known } as JournalLine);
-    recorder = new FactsRecorder({ loop, table, states, journal: { kernel } });
+    const recorder = new FactsRecorder({ loop, table, states, journal: { kernel } });
     return {
       observers: [(event, effects) => void lines.push(structuredClone(eventLine(event, effects)))],
       named: (named) => {
@@ -58,6 +57,7 @@ function start(options: KitOptions = ONE_GPU): void {
         lines.push({ t: 'session', session, kernel: id, user, path: meta.path, name: meta.name });
         recorder.record(named);
       },
+      tick: () => recorder.tick(),
       ended: (session, cell, outcome) =>
         void lines.push({ t: 'outcome', user, session, cell, at: loop.now(), outcome }),
     };
@@ -66,7 +66,6 @@ function start(options: KitOptions = ONE_GPU): void {
 }
 
 test.after.each(() => {
-  recorder.close();
   stopKit(kit);
 });
 
