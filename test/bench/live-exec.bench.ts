@@ -45,7 +45,7 @@ export async function run(): Promise<BenchResult[] | string> {
   const folder = mkdtempSync(join(tmpdir(), 'nbos-exec-bench-'));
   const path = join(folder, 'a.ipynb');
   const flags = ['--hosts', '1', '--workspace', folder, ...NO_POOL, ...LONG_HOST_TIMEOUT];
-  const system = System.on(join(folder, '.data'));
+  const system = System.on(mkdtempSync(join(tmpdir(), 'nbos-test-')));
   const server = (await system.start(['up', '--port', '0', ...flags])).pid!;
   const env = {
     ...process.env,
