@@ -1,8 +1,8 @@
 import { signal } from '@preact/signals';
-import { useEffect, useRef } from 'preact/hooks';
 import { isHeldUp } from '../core/status/notebook-state.ts';
 import type { MigrateAnswer } from '../live/api/admin-types.ts';
 import { ask } from './ask.ts';
+import { Dialog } from './dialog.tsx';
 import { status } from './follow.ts';
 import { view } from './model/model.ts';
 import type { NotebookRow } from './rows.ts';
@@ -187,45 +187,27 @@ function forget(): void {
 
 /** Confirmation dialog for an action. `hosts` are the possible migration targets. */
 export function Question({ hosts }: { hosts: readonly string[] }) {
-  const dialog = useRef<HTMLDialogElement>(null);
   const question = asked.value;
-  useEffect(() => {
-    if (question !== undefined) dialog.current?.showModal();
-  }, [question]);
   if (question === undefined) return null;
   const { name, row } = question;
   const { title, warning, losesHeld } = ACTIONS[name];
   const targets = hosts.filter((host) => !row.hosts.includes(host));
   const isStuck = name === 'move' && targets.length === 0;
-  // Closing the dialog restores the previous focus.
-  const end = (): void => dialog.current?.close();
-  const send = (event: SubmitEvent): void => {
-    event.preventDefault();
-    const target = new FormData(event.currentTarget as HTMLFormElement).get('host');
-    end();
-    void act(name, row, String(target ?? ''));
-  };
+  // The notebook's row shows how the action goes.
+  const send = async (form: FormData): Promise<void> =>
+    void act(name, row, String(form.get('host') ?? ''));
   return (
-    <dialog ref={dialog} aria-labelledby="question" onClose={forget}>
-      <form onSubmit={send}>
-        <h2 id="question">
-          {title}: {row.name}
-        </h2>
-        <p>
-          {isStuck ? 'Every available host already has a replica of this kernel.' : warning(row)}
-        </p>
-        {losesHeld && row.held.length > 0 && <Lost held={row.held} />}
-        {name === 'move' && !isStuck && <Target hosts={targets} />}
-        <div class="actions">
-          <button type="button" onClick={end}>
-            Cancel
-          </button>
-          <button type="submit" class="main" disabled={isStuck}>
-            {title}
-          </button>
-        </div>
-      </form>
-    </dialog>
+    <Dialog
+      title={`${title}: ${row.name}`}
+      action={title}
+      isDisabled={isStuck}
+      onSubmit={send}
+      onClose={forget}
+    >
+      <p>{isStuck ? 'Every available host already has a replica of this kernel.' : warning(row)}</p>
+      {losesHeld && row.held.length > 0 && <Lost held={row.held} />}
+      {name === 'move' && !isStuck && <Target hosts={targets} />}
+    </Dialog>
   );
 }
 

@@ -1,5 +1,7 @@
 import { useState } from 'preact/hooks';
 import { reasonText } from '../core/reasons.ts';
+import { isHeldUp } from '../core/status/notebook-state.ts';
+import { stateText } from '../core/status/words.ts';
 import { addressOf, hasLab, linkTo, RANGES } from './address.ts';
 import type { Wait } from './model/chart.ts';
 import { chart, chosen, chosenCell, span } from './model/model.ts';
@@ -71,8 +73,9 @@ function Row(wait: Wait) {
   );
 }
 
-/** The reason of the longer part of a cell's wait: its late start, or its suspensions. */
+/** What a cell waits for now, or the reason of the longer part of a cell's wait: its late start, or its suspensions. */
 function whyText(cell: CellView): string {
+  if (cell.state && isHeldUp(cell.state)) return stateText(cell.state);
   const pausedMs = cell.steps.find(({ step }) => step === 'suspended')?.ms ?? 0;
   if (pausedMs <= delayOf(cell)) return delayReason(cell);
   return hasEndedEarly(cell) ? STEP_WORDS.suspended[1] : reasonText(cell.reason);

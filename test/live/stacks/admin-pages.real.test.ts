@@ -170,6 +170,10 @@ check(
     assert.not.match(await ann.content(), /no such data/);
     assert.is((await fetchAs('ann', 'GET', `/nbos/jobs/${id}/log`)).status, 404);
     await admin.keyboard.press('Escape');
+    await panel.waitFor({ state: 'detached' });
+    await admin.locator('.activity .bad').getByRole('button').click();
+    await panel.locator('pre').getByText('no such data').waitFor();
+    await admin.keyboard.press('Escape');
 
     const ticks = 'seq 1 300; i=0; while sleep 0.2; do i=$((i+1)); echo tick $i; done';
     await fetchAs('ann', 'POST', '/nbos/jobs', { command: ['sh', '-c', ticks], gpus: 0 });
