@@ -126,23 +126,25 @@ export function Page() {
               <Notebooks rows={notebooks} isPast={isPast} />
             )}
             {!isPast && <JobTable jobs={jobs} />}
+            <Workloads />
           </div>
-          <div class="column side">
-            {open !== undefined && <Notebook key={open.id} row={open} cells={now?.cells ?? []} />}
-            {open === undefined && job !== undefined && <JobPanel key={job.id} job={job} />}
-            <Activity
-              viewer={told?.user?.id}
-              happenings={now?.happenings}
-              until={now?.isPast ? now.at : undefined}
-              open={
-                new Set([
-                  ...notebooks.map(({ id }) => id),
-                  ...jobs.map(({ kernel }) => kernel).filter(Boolean),
-                ])
-              }
-            />
+          <div class="side">
+            <div class="column">
+              {open !== undefined && <Notebook key={open.id} row={open} cells={now?.cells ?? []} />}
+              {open === undefined && job !== undefined && <JobPanel key={job.id} job={job} />}
+              <Activity
+                viewer={told?.user?.id}
+                happenings={now?.happenings}
+                until={now?.isPast ? now.at : undefined}
+                open={
+                  new Set([
+                    ...notebooks.map(({ id }) => id),
+                    ...jobs.map(({ kernel }) => kernel).filter(Boolean),
+                  ])
+                }
+              />
+            </div>
           </div>
-          <Workloads />
         </main>
       )}
       <PendingQuestion />

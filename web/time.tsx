@@ -246,9 +246,6 @@ function Lines({ lines, unit }: LinesProps) {
       if (plot.current!.series[index + 1]!.show !== show)
         plot.current!.setSeries(index + 1, { show });
     });
-    // Without a pointer in the chart, the legend has the values of the moment that is shown.
-    const idx = at === undefined ? now.times.length - 1 : plot.current.valToIdx(at / 1000);
-    if ((plot.current.cursor.left ?? -1) < 0) plot.current.setLegend({ idx });
     place.current.dataset['moment'] = String(at ?? '');
   });
   useEffect(() => {
@@ -256,7 +253,10 @@ function Lines({ lines, unit }: LinesProps) {
       plot.current?.setSize({ width: entry!.contentRect.width, height: HEIGHT }),
     );
     fit.observe(place.current!);
+    const theme = matchMedia('(prefers-color-scheme: dark)');
+    theme.onchange = () => plot.current?.redraw();
     return () => {
+      theme.onchange = null;
       fit.disconnect();
       plot.current?.destroy();
     };
@@ -308,7 +308,9 @@ function newPlot(place: HTMLElement, width: number, { lines, unit }: LinesProps)
         ),
       ],
       hooks: {
-        draw: [drawMoment],
+        // uPlot empties the legend after it has drawn, and when the pointer leaves.
+        draw: [drawMoment, (plot) => queueMicrotask(() => fillLegend(plot))],
+        setCursor: [fillLegend],
         ready: [(plot) => plot.over.addEventListener('click', goTo(plot))],
       },
     },
@@ -347,9 +349,17 @@ function goTo(plot: UPlot): () => void {
   };
 }
 
+/** Without a pointer in the chart, the legend has the values of the moment that is shown. */
+function fillLegend(plot: UPlot): void {
+  const at = moment.peek();
+  const { length } = plot.data[0];
+  if ((plot.cursor.left ?? -1) >= 0 || length === 0) return;
+  plot.setLegend({ idx: at === undefined ? length - 1 : plot.valToIdx(at / 1000) });
+}
+
 /** Draws a vertical line in the chart at the past moment that the page shows. */
 function drawMoment(plot: UPlot): void {
-  const at = moment.value === undefined ? undefined : view.value?.at;
+  const at = moment.peek();
   if (at === undefined) return;
   const { ctx, bbox } = plot;
   const x = plot.valToPos(at / 1000, 'x', true);

@@ -167,6 +167,8 @@ check(
     await panel.getByText(`failed with exit code ${exitCode}`).waitFor();
     await panel.locator('pre').getByText('no such data').waitFor();
     await checkLayouts(admin, 'job');
+    await admin.evaluate('scrollTo(0, document.body.scrollHeight)');
+    await untilInView(panel.getByRole('heading'));
     assert.not.match(await ann.content(), /no such data/);
     assert.is((await fetchAs('ann', 'GET', `/nbos/jobs/${id}/log`)).status, 404);
     await admin.keyboard.press('Escape');

@@ -58,6 +58,7 @@ testWithPart(
           longest.map((cell) => timeText(waitOf(cell))),
         );
         await checkLayouts(page, 'viewer');
+        await page.locator('.u-legend').getByText('day 1, ').waitFor();
 
         const isShown = async ({ session_id: session, cell_index: cell }: Cell): Promise<void> => {
           const details = page
