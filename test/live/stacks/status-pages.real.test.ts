@@ -19,7 +19,8 @@ import { notebookOf, ServedSite, WAIT_MS } from './served-site.ts';
 const test = suite('what the pages say has happened');
 const LAB = join(PROJECT_ROOT, '.cache/jupyter');
 const missing = existsSync(LAB) ? missingChromium : 'run .ci/install jupyter';
-const check = (name: string, body: () => Promise<void>) => testWithPart(test, missing, name, body);
+const check = (name: string, body: () => Promise<void>) =>
+  testWithPart(test, missing, name, () => site.withPicture(name, body));
 const TRAINS = '%%gpus 1\nimport time; print("epoch", 1, flush=True); time.sleep(3600)';
 const TRAIN = 'ann/train.ipynb';
 
@@ -162,7 +163,9 @@ check('Activity and the cells outlast the restart, and agree with cells.csv', as
     .trim()
     .split('\n')
     .map((line) => line.split(','));
-  const numbers = rows.filter((row) => row.includes(id)).map((row) => row[head!.indexOf('cell_index')]);
+  const numbers = rows
+    .filter((row) => row.includes(id))
+    .map((row) => row[head!.indexOf('cell_index')]);
   const shown = (await boss.locator('.cell summary').allInnerTexts()).reverse();
   assert.equal(
     shown.slice(0, numbers.length).map((text) => /^(\w+)\s+cell (\d+)/.exec(text)!.slice(1)),
