@@ -135,4 +135,19 @@ test('nested progress bars keep one line each, also in a copy', () => {
   assert.equal(brief(copy.outputs()), ['stderr: log\nepoch 1\nbatch 3']);
 });
 
+test("outputsForFile drops notes by their kind, and keeps a user's text that reads like one", () => {
+  const folded = new FoldedOutputs();
+  const own = { name: 'stderr', text: 'NotebookOS: 15\n' };
+  const table = { data: { 'text/plain': 'NotebookOS  15\nplain sharing  29' }, metadata: {} };
+  folded.addOutput('stream', own);
+  folded.addOutput('stream', { name: 'stderr', text: 'in any words\n' }, 'gpu');
+  folded.addOutput('display_data', table);
+  folded.addOutput('display_data', { data: { 'text/plain': 'in any words' } }, 'waiting');
+  for (const each of [folded, folded.copy()])
+    assert.equal(each.outputsForFile(), [
+      { output_type: 'stream', ...own },
+      { output_type: 'display_data', ...table },
+    ]);
+});
+
 test.run();
