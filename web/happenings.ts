@@ -74,9 +74,9 @@ export function linesOf(happenings: readonly Happening[]): Line[] {
 }
 
 /**
- * Drops each start after which the cell's code did not begin, from events that are newest first. The
- * scheduler starts a cell without GPUs so that the kernel can check its code, and starts it again if
- * it needs some. A started cell may also be held on its host.
+ * Drops each start after which the cell's code did not begin, from events that are newest first.
+ * The scheduler starts a cell without GPUs so that the kernel can check its code, and starts it
+ * again if it needs some. A started cell may also be held on its host.
  */
 function withoutFalseStarts(happenings: readonly Happening[]): Happening[] {
   const following = new Map<string, Happening>();

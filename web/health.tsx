@@ -88,7 +88,8 @@ export function Health({
       )}
       {ofAllUsers && !isPast && (
         <p class="help">
-          The counts above are of your own notebooks and jobs. All users together: {ofAllUsers.running} {STATE_WORDS.running}, {ofAllUsers.waiting} {STATE_WORDS.waiting}.
+          The counts above are of your own notebooks and jobs. All users together:{' '}
+          {ofAllUsers.running} {STATE_WORDS.running}, {ofAllUsers.waiting} {STATE_WORDS.waiting}.
         </p>
       )}
     </section>

@@ -47,8 +47,8 @@ export interface KernelFacts {
     | 'no-majority'
     | 'unknown';
   /**
-   * The first unanswered cell. `preparing`: the scheduler has started the cell, but its code has not
-   * begun. `making-room`: an allocation waits while other processes give way.
+   * The first unanswered cell. `preparing`: the scheduler has started the cell, but its code has
+   * not begun. `making-room`: an allocation waits while other processes give way.
    */
   readonly cell?: {
     readonly number: number;

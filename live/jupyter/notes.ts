@@ -3,9 +3,9 @@ import { messageOf, newHeader } from './headers.ts';
 import type { JupyterMessage } from './message.ts';
 
 /**
- * Notes are what NotebookOS itself says under a cell. A note's message has its kind in its metadata,
- * which clients do not save in the notebook, so that no program has to read its text. The Python
- * helper sends its notes from nbos_helper/notes.py.
+ * Notes are what NotebookOS itself says under a cell. A note's message has its kind in its
+ * metadata, which clients do not save in the notebook, so that no program has to read its text. The
+ * Python helper sends its notes from nbos_helper/notes.py.
  */
 
 /** The note under a cell: the cell is waiting, its host is unreachable, or the delay has ended. */

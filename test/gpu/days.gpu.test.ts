@@ -84,7 +84,8 @@ async function statesAreTrue(lab: Lab): Promise<void> {
       const isOnGpu = new RegExp(`^${replica?.pid}, [1-9]`, 'm').test(listed);
       const hasCuda = replica?.kept !== undefined;
       const isAway = is === 'parked' || is === 'suspended';
-      const fits = is === 'waiting' || is === 'starting' || (isAway ? !isOnGpu : isOnGpu || !hasCuda);
+      const fits =
+        is === 'waiting' || is === 'starting' || (isAway ? !isOnGpu : isOnGpu || !hasCuda);
       return fits ? [] : { notebookState, replica, listed };
     });
     return untrue.length === 0;

@@ -14,8 +14,8 @@ const NOTABLE: ReadonlySet<Happening['kind']> = new Set([
 type Event = Pick<Happening, 'kind' | 'outcome'>;
 
 /**
- * The events that the activity log keeps, oldest first like `all`. A class runs hundreds of cells in
- * minutes, so failures, shutdowns and moves are kept longer than other events.
+ * The events that the activity log keeps, oldest first like `all`. A class runs hundreds of cells
+ * in minutes, so failures, shutdowns and moves are kept longer than other events.
  */
 export function recentOf<E extends Event>(all: readonly E[]): E[] {
   const notable = all

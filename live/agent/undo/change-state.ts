@@ -95,8 +95,8 @@ export async function changeState(
 }
 
 /**
- * Refuses an earlier state that lacks whole cells. Call this before `changeState`, whose save of the
- * present state can take long and would not complete the earlier one.
+ * Refuses an earlier state that lacks whole cells. Call this before `changeState`, whose save of
+ * the present state can take long and would not complete the earlier one.
  */
 export function refusalOfLagging(
   log: KernelLog,

@@ -6,8 +6,8 @@ import { isCounted, isInNotebook, isInteractive } from '../kernels/request.ts';
 import { rememberAs } from './replies.ts';
 
 /**
- * Keeps on disk the results that no notebook file may have yet. After a restart of the gateway, such
- * a cell would otherwise look as if it had never run.
+ * Keeps on disk the results that no notebook file may have yet. After a restart of the gateway,
+ * such a cell would otherwise look as if it had never run.
  */
 export class UnseenResults {
   readonly #files: StoredCells | undefined;

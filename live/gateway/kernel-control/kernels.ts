@@ -337,8 +337,8 @@ export class Kernels implements KernelService {
   }
 
   /**
-   * Notes the folder that a kernel's notebook is now in. If the kernel's directory was renamed or is
-   * gone, the next process must not enter a new directory of the old name.
+   * Notes the folder that a kernel's notebook is now in. If the kernel's directory was renamed or
+   * is gone, the next process must not enter a new directory of the old name.
    */
   async #follow(
     kernel: LiveKernel,
@@ -637,8 +637,8 @@ export class Kernels implements KernelService {
   }
 
   /**
-   * Tells the owner of a restart that she has not asked for, and has her variables saved. Returns the
-   * state that is to keep them, or undefined if there is nothing to keep.
+   * Tells the owner of a restart that she has not asked for, and has her variables saved. Returns
+   * the state that is to keep them, or undefined if there is nothing to keep.
    */
   async #keepVariables(kernel: LiveKernel, by: User): Promise<ShutdownState | undefined> {
     const { interventions, lifecycle, savedFirst, limits } = this.#options;

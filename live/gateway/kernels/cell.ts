@@ -113,8 +113,8 @@ export interface Cell {
   /** execute_input was sent, so a retry on another replica must not send it again */
   inputShown: boolean;
   /**
-   * True from the cell's START until its code has begun. Undefined if an earlier gateway has started
-   * the cell.
+   * True from the cell's START until its code has begun. Undefined if an earlier gateway has
+   * started the cell.
    */
   isPreparing?: boolean;
   /** a notice about the cell's wait has been shown under the cell */

@@ -186,8 +186,8 @@ export class Leadership {
   }
 
   /**
-   * Whether most voters have stayed connected through the rest after a failed campaign. They have no
-   * other gateway to try, and so will send no new hello that would start the next campaign.
+   * Whether most voters have stayed connected through the rest after a failed campaign. They have
+   * no other gateway to try, and so will send no new hello that would start the next campaign.
    */
   #isCampaignDue(links: Links): boolean {
     if (performance.now() < this.#campaignUntil + REST_LEASES * this.#options.followMs)
