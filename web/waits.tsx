@@ -73,7 +73,7 @@ function Row(wait: Wait) {
   );
 }
 
-/** What a cell waits for now, or the reason of the longer part of a cell's wait: its late start, or its suspensions. */
+/** What a cell waits for now, or else the reason for the longer of its delay and its pauses. */
 function whyText(cell: CellView): string {
   if (cell.state && isHeldUp(cell.state)) return stateText(cell.state);
   const pausedMs = cell.steps.find(({ step }) => step === 'suspended')?.ms ?? 0;

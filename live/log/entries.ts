@@ -196,7 +196,7 @@ export interface SubmitEntry {
   submittedAt: number;
   /** Number of the unfinished cell behind which this one was queued, if any. */
   behind?: number;
-  /** Set for a command such as `%undo` if a cell of a user was unfinished when it was submitted. */
+  /** Set for a command such as `%undo` if a cell of its session was unfinished at its submission. */
   followsCell?: true;
   need: Readonly<ResourceVector>;
   /**

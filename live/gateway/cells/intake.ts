@@ -232,6 +232,8 @@ function submitEntryOf(
   const last = kernel.cells.get(kernel.line.nextCell - 1);
   const isUnfinished = ({ submit, decision, ending }: Cell): boolean =>
     !isReturn(submit) && decision === undefined && ending === undefined;
+  const isOwnUnfinished = (cell: Cell): boolean =>
+    cell.submit.session === read.session && isUnfinished(cell) && isCounted(cell.submit);
   const isQueued = last !== undefined && isUnfinished(last);
   return {
     v: 1,
@@ -241,9 +243,7 @@ function submitEntryOf(
     submittedAt: Date.now(),
     ...(isQueued && { behind: last.cell }),
     ...(MAY_BE_COMMAND.test(read.content) &&
-      [...kernel.cells.values()].some((each) => isUnfinished(each) && isCounted(each.submit)) && {
-        followsCell: true,
-      }),
+      [...kernel.cells.values()].some(isOwnUnfinished) && { followsCell: true }),
     ...read,
     header: textOf(message.header),
     buffers: message.buffers.map((buffer) => Buffer.from(buffer).toString('base64')),

@@ -1,4 +1,7 @@
 // own-network
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { suite } from 'uvu';
 import * as assert from 'uvu/assert';
@@ -26,6 +29,7 @@ const CLASS =
   'Kurs 7;;\r\nNachname;Vorname;Kennung\r\nMüller;Ann;ann\r\nØst;Jörg;Jörg\r\nB;Bob;bob\r\n';
 const CODE = 'import time\nepochs = 90\ninput()';
 
+let workspace: string;
 let system: System;
 let browser: Browser;
 let admin: Page;
@@ -53,14 +57,22 @@ async function newPage(): Promise<Page> {
 async function restartGateway(): Promise<void> {
   system.kill((await system.status()).gateway.pid);
   await admin.getByText('The gateway is not responding').first().waitFor();
-  await system.start(['gateway', '--port', new URL(system.url).port, '--trust-users']);
+  await system.start([
+    'gateway',
+    '--port',
+    new URL(system.url).port,
+    '--trust-users',
+    '--workspace',
+    workspace,
+  ]);
   await admin.reload();
 }
 
 test.before(async () => {
   if (missing !== '') return;
   const site = ['--hosts', '2', '--gpus-per-host', '1', '--trust-users', '--split'];
-  system = await System.up([...NO_POOL, ...site, '--jupyterlab', 'none']);
+  workspace = mkdtempSync(join(tmpdir(), 'nbos-class-'));
+  system = await System.up([...NO_POOL, ...site, '--jupyterlab', 'none', '--workspace', workspace]);
   browser = await launchChromium();
   admin = await newPage();
   await admin.goto(`${system.url}/?token=${system.token}`);
@@ -68,6 +80,7 @@ test.before(async () => {
 test.after(async () => {
   await browser?.close();
   await system?.stop();
+  if (workspace) rmSync(workspace, { recursive: true });
 });
 
 check(
