@@ -1,27 +1,34 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { test } from 'uvu';
 import * as assert from 'uvu/assert';
 import { compare, loadTrace, simulate } from '../../experiments/index.ts';
 import { put, scratchFolder } from '../traces/scratch.ts';
 
-test('scripts are warned of mistakes, and may write options as files do', async () => {
-  const warnings: string[] = [];
-  process.removeAllListeners('warning').on('warning', ({ message }) => warnings.push(message));
-  const file = put(`${scratchFolder()}/jobs.csv`, 'at,took,gpus\n0,60,1\n');
-  const columns = 'submit=at:s,duration=took:s,gpus=gpus';
-  const { trace } = await loadTrace(file, { columns, gpuMetric: 'x' } as never);
-  const config = {
-    host: 3,
-    fixed: 'false',
-    reclaimAfterMs: '10min',
-    hostTypes: [{ name: 'spot', gpus: 8 }],
-  };
+const file = put(`${scratchFolder()}/jobs.csv`, 'at,took,gpus\n0,60,1\n');
+const columns = 'submit=at:s,duration=took:s,gpus=gpus';
+
+const errorOf = (call: () => Promise<unknown>): Promise<string> =>
+  call().then(
+    () => 'no error',
+    ({ message, hint }) => `${message} ${hint}`,
+  );
+
+test('simulate takes options as a file writes them', async () => {
+  const { trace } = await loadTrace(file, { columns });
+  const config = { reclaimAfterMs: '10min', hostTypes: [{ name: 'spot', gpus: 8 }] };
   const { summary } = await simulate({ trace, policy: 'culling', config } as never);
   assert.is(summary['completed'], 1);
-  await compare({ trace, policies: ['culling'], confg: {} } as never);
-  await nextTurn();
-  assert.is(warnings.length, 4);
-  assert.match(warnings.join(), /mean gpuMetrics.*mean hosts.*fixed: expected.*mean config/);
+});
+
+test('loadTrace, simulate and compare refuse a mistake, and name what was meant', async () => {
+  const { trace } = await loadTrace(file, { columns });
+  const run = (config: object) => () => simulate({ trace, policy: 'culling', config } as never);
+  const mistakes = [
+    [() => loadTrace(file, { columns, gpuMetric: 'x' } as never), /mean gpuMetrics/],
+    [run({ host: 3 }), /mean hosts/],
+    [run({ fixed: 'false' }), /fixed: expected/],
+    [() => compare({ trace, policies: ['culling'], confg: {} } as never), /mean config/],
+  ] as const;
+  for (const [call, expected] of mistakes) assert.match(await errorOf(call), expected);
 });
 
 test.run();

@@ -191,7 +191,7 @@ test('outputs go into the cells of a notebook, by id, by source, by count', () =
       { cell: 3, msgId: 'c', count: 9, state: 'ok' },
       { cell: 4, msgId: 'd', count: 10, state: 'ok', code: 'elsewhere' },
     ];
-    const stream = (text: string) => [{ output_type: 'stream', name: 'stdout', text }];
+    const stream = (text: string) => [{ output_type: 'stream', name: 'stdout', text: [text] }];
     gateway.outputs = { a: stream('A'), b: stream('B'), c: stream('C'), d: stream('D') };
     const text = await works(['output', '7b1f', '--into', file], gateway.env);
     assert.match(text, 'outputs of 3 cells; not in the file: 1 cell that ran');

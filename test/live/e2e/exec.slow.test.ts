@@ -193,7 +193,7 @@ testWithPart(
     await running.shows('begun');
     const { client } = await inLab('a.ipynb');
     gate.open();
-    assert.match((await client.run('print(x)')).text, /(^|\D)8\n$/);
+    assert.match((await client.run('print(x)')).text, /^8$/m);
     assert.equal(await running.ended.then(({ status, stdout }) => [status, stdout]), [
       0,
       'begun\n',
