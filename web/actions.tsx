@@ -114,7 +114,7 @@ export interface Deed {
   readonly name: string;
   readonly text: string;
   readonly state: 'doing' | 'done' | 'failed';
-  /** the gateway has recorded it as an intervention, which has its own line under Activity */
+  /** the gateway records it as an intervention, which has its own line under Activity */
   readonly isRecorded: boolean;
 }
 
@@ -131,7 +131,7 @@ async function act(name: Name, row: NotebookRow, target: string): Promise<void> 
   const number = (deeds.value[0]?.number ?? 0) + 1;
   const notify = (state: Deed['state'], text: string): void => {
     const others = deeds.value.filter((deed) => deed.number !== number);
-    const isRecorded = state === 'done' && name !== 'move' && isOthers(row);
+    const isRecorded = state !== 'failed' && name !== 'move' && isOthers(row);
     const deed = { number, at: Date.now(), id, name: notebook, text, state, isRecorded };
     deeds.value = [deed, ...others].slice(0, MAX_DEEDS);
   };

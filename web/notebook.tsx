@@ -50,7 +50,7 @@ export function Notebook({ row, cells }: { row: NotebookRow; cells: readonly Cel
       {row.why !== '' && <p>{row.why[0]!.toUpperCase() + row.why.slice(1)}</p>}
       {isLive && <Actions row={row} />}
       <Outcome id={id} />
-      <Facts row={row} />
+      {row.state.is !== 'closed' && <Facts row={row} />}
       {held.length > 0 && (
         <details class="held">
           <summary>

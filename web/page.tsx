@@ -15,7 +15,7 @@ import { chosen, isOver, journalTrouble, moment, run, startModel, view } from '.
 import { Notebook } from './notebook.tsx';
 import { Notebooks } from './notebooks.tsx';
 import { usePolled } from './polled.ts';
-import { hostRows, notebookRows, usageOf } from './rows.ts';
+import { closedRow, hostRows, notebookRows, usageOf } from './rows.ts';
 import { Time, TimeBar } from './time.tsx';
 import { Waits } from './waits.tsx';
 import { Workloads } from './workloads/workloads.tsx';
@@ -32,7 +32,6 @@ export function Page() {
   const usage = usageOf(now, told);
   const simulated = told?.hosts.filter(({ hasSimulatedGpus }) => hasSimulatedGpus) ?? [];
   const notebooks = notebookRows(now, told);
-  const open = notebooks.find(({ id }) => id === chosen.value);
   const hasHome = hasLab && told?.user?.admin === false;
   const isHome = hasHome && page.value !== 'dashboard';
   const isAdmin = told?.user?.admin === true;
@@ -43,6 +42,8 @@ export function Page() {
   const job = jobs.find(
     ({ id, kernel }) => id === chosen.value || (kernel && kernel === chosen.value),
   );
+  const closed = job === undefined && now?.closed?.id === chosen.value ? now.closed : undefined;
+  const open = notebooks.find(({ id }) => id === chosen.value) ?? (closed && closedRow(closed));
   return (
     <>
       <header>

@@ -226,6 +226,28 @@ function hasEarlierCells({ isAdopted = false, executed }: NotebookView): boolean
 }
 
 /** The row of a notebook at a past moment, or in a finished run. */
+/** The row for the panel of a selected notebook that has been closed. No table lists it. */
+export function closedRow(notebook: NonNullable<View['closed']>): NotebookRow {
+  return {
+    id: notebook.id,
+    user: notebook.user,
+    name: nameOf(notebook),
+    state: { is: 'closed' },
+    kernel: undefined,
+    gpus: 0,
+    gpuMb: 0,
+    gpuNote: '',
+    hosts: [],
+    host: '',
+    why: '',
+    bytes: 0,
+    idleMs: 0,
+    held: [],
+    mark: '',
+    hasEarlierCells: false,
+  };
+}
+
 function pastRow(notebook: NotebookView, view: View): BareRow {
   const { id, user, state, gpus, replicas } = notebook;
   const hosts = inOrder(replicas);

@@ -155,6 +155,8 @@ export interface JournalEffects {
   /** number of events that the hash covers, counted from the start of this journal part */
   events: number;
   hash: string;
+  /** when the gateway stopped, on the scheduler's clock; only in its last line */
+  stoppedAt?: number;
 }
 
 /**

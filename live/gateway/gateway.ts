@@ -663,7 +663,7 @@ function recordingOf(
       metrics.end();
       clearInterval(savingQuotas);
       controlPlane.quotas.save();
-      await journal.close();
+      await journal.close(loop.now());
     },
   };
 }

@@ -16,4 +16,6 @@ export interface GuestReply {
   readonly restarts: number;
   /** After an undo: the execution count of the cell whose resulting state was restored. */
   readonly undoneTo?: number | undefined;
+  /** After a `%restore`: the execution count of the cell that it has taken back whole, if any. */
+  readonly restored?: { readonly takenBack?: number | undefined } | undefined;
 }

@@ -5,6 +5,7 @@ import {
 } from '../../live/api/notebook-status.ts';
 import { SAVING_LABELS } from '../../live/api/saving-status.ts';
 import { ask, CHANGE_MS } from './ask.ts';
+import { dialog } from './dialog.ts';
 import type { Application, Kernel, Lab, Message, NotebookPanel, Widget } from './jupyterlab.ts';
 import { openMenu } from './menu.ts';
 import { Reattachment } from './reattachment.ts';
@@ -107,7 +108,9 @@ class Indicator {
     if (text === this.#announced) return;
     this.#announced = text;
     const name = this.#panel.title.label;
-    this.#lab.Notification.warning(`${name}: ${text}`, { autoClose: false });
+    // JupyterLab cuts a notification off after 140 characters.
+    const actions = [{ label: 'Read all', callback: () => dialog(this.#lab, name, text) }];
+    this.#lab.Notification.warning(`${name}: ${text}`, { autoClose: false, actions });
   }
 
   async #poll(): Promise<void> {

@@ -207,11 +207,20 @@ export class Follower {
       view.notebooks.find(({ id }) => id === this.#chosen) ?? {};
     this.#isLacking ||= openedAt < this.#openedAt;
     this.#openedAt = openedAt;
-    const cells =
-      this.#chosen === ''
-        ? view.cells
-        : withEarlierCells(view.cells, this.#chosen, this.#stretches.values(), view.at);
-    this.#options.notify({ view: { ...view, cells, happenings: this.#withEarlier(view) } });
+    const happenings = this.#withEarlier(view);
+    this.#options.notify({ view: { ...view, ...this.#ofChosen(view), happenings } });
+  }
+
+  #ofChosen(view: View): Pick<View, 'cells' | 'closed'> {
+    const chosen = this.#chosen;
+    if (chosen === '') return { cells: view.cells };
+    const isOpen = view.notebooks.some(({ id }) => id === chosen);
+    const stretches = isOpen ? [...this.#stretches.values()] : this.#shown(this.#live!).stretches;
+    const cells = withEarlierCells(view.cells, chosen, stretches, view.at);
+    if (isOpen || cells.length === 0) return { cells };
+    const sessions = stretches.flatMap((stretch) => stretch.sessions);
+    const { path = '', user = '' } = sessions.findLast(({ id }) => id === chosen) ?? {};
+    return { cells, closed: { id: chosen, path, user } };
   }
 
   /** Continues a view's activity into the earlier journal files, as those from before a restart. */

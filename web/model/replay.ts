@@ -150,6 +150,7 @@ export class Replay {
     else if (line.t === 'host') this.hostNames.set(line.host, line.id);
     else if (line.t === 'kernel') this.#takeKernel(line);
     else if (line.t === 'outcome') this.#takeOutcome(line);
+    else if (line.t === 'effects') this.#lineAt = Math.max(this.#lineAt, line.stoppedAt ?? 0);
   }
 
   #takeKernel(line: JournalKernel): void {

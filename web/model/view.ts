@@ -30,6 +30,8 @@ export interface View {
   readonly waiting: readonly CellView[];
   /** cells of the notebook that the user has selected, newest first */
   readonly cells: readonly CellView[];
+  /** the selected notebook, if it was closed before this moment */
+  readonly closed?: Pick<NotebookView, 'id' | 'path' | 'user'> | undefined;
   /** the latest events for the activity log up to the shown moment, newest first */
   readonly happenings: readonly Happening[];
 }

@@ -28,8 +28,11 @@ export interface Journal {
   /** cells that were sent, and whose results are not in the notebook yet */
   sent: SentEntry[];
   appended: AppendedEntry[];
-  /** for each undo: its own execution count, and the execution count whose state it restored */
-  undos: { count: number; to: number }[];
+  /**
+   * For each undo: its own execution count, and the execution count whose state it restored. A
+   * `%restore` has its own count in `to`, and the one cell that it took back in `without`.
+   */
+  undos: { count: number; to: number; without?: number }[];
   /** the outputs in the notebook that a later cell may update */
   displays?: DisplayEntry[];
   /** whether the user was told to run `jupyter trust` */
@@ -217,7 +220,10 @@ async function lock(path: string): Promise<() => Promise<void>> {
  */
 export function isInEffect({ undos }: Pick<Journal, 'undos'>, count: number, now: number): boolean {
   let last = now;
-  for (const undo of undos.toSorted((a, b) => b.count - a.count))
-    if (count < undo.count && undo.count <= last) last = undo.to;
+  for (const undo of undos.toSorted((a, b) => b.count - a.count)) {
+    if (count >= undo.count || undo.count > last) continue;
+    if (undo.without === count) return false;
+    last = undo.to;
+  }
   return count <= last;
 }

@@ -165,12 +165,13 @@ export class NotebookWriter {
     await withJournal(this.#kernel, async (journal) => {
       if (this.#name !== undefined) journal.notebook = fullName(this.#name);
       const file = this.open(this.#name ?? journal.notebook);
-      const { restarts = journal.restarts, undoneTo } = own?.guest ?? {};
+      const { restarts = journal.restarts, undoneTo, restored } = own?.guest ?? {};
       const before = journal.restarts ?? restarts;
       if (restarts !== before) Object.assign(journal, { undos: [], displays: [] });
       journal.restarts = restarts;
       for (const entry of journal.appended) entry.restarts ??= before;
       if (undoneTo !== undefined) journal.undos.push({ count: own!.count, to: undoneTo });
+      if (restored !== undefined) this.#takeRestore(journal, file, own!.count, restored.takenBack);
       // Stop tracking cells from before a kernel restart, so that an undo never removes them.
       const isRecent = (entry: AppendedEntry): boolean => entry.restarts === restarts;
       journal.appended = journal.appended.filter(isRecent);
@@ -181,6 +182,16 @@ export class NotebookWriter {
       journal.hasAdvisedTrust = true;
       this.#note(this.#trustAdvice);
     });
+  }
+
+  /** A `%restore` is never appended, so the file reruns to its result only without a whole cell. */
+  #takeRestore(journal: Journal, { name }: NotebookFile, count: number, cell?: number): void {
+    if (cell !== undefined && journal.appended.some((entry) => entry.count === cell))
+      journal.undos.push({ count, to: count, without: cell });
+    else
+      this.#note(
+        `no cell of ${name} does what this %restore did. Check that a rerun of the file gives these variables the values that you want.`,
+      );
   }
 
   /** Adds and removes appended cells in a fork's copy of the notebook to match the forked state. */

@@ -152,10 +152,10 @@ export class Decider {
    * Adds the restart count and any undo target to a reply for a guest such as `nbos exec`. The
    * guest needs them to know which of its earlier cells are still in effect.
    */
-  #forGuest(reply: EndEntry['reply'], undoneTo?: number): EndEntry['reply'] {
+  #forGuest(reply: EndEntry['reply'], undone?: CommandResult['forGuest']): EndEntry['reply'] {
     const { running, resets } = this.#deps.table.log;
     if (running === undefined || !isFromGuest(running.submit)) return reply;
-    const nbos: GuestReply = { restarts: resets, undoneTo };
+    const nbos: GuestReply = { restarts: resets, ...undone };
     const metadata = JSON.stringify({ ...parseObject(bytesOf(reply.metadata)), nbos });
     return { ...reply, metadata };
   }
@@ -187,7 +187,7 @@ export class Decider {
       cell,
       attempt,
       epoch,
-      reply: this.#forGuest({ content: JSON.stringify(reply), metadata: '{}' }, result.undoneTo),
+      reply: this.#forGuest({ content: JSON.stringify(reply), metadata: '{}' }, result.forGuest),
       lastOutput: outputs.lastOfCell,
       // Supersede uncommitted changes to variables, which could commit late and reverse the undo.
       ...(result.delta && { n: changes.n }),

@@ -1,4 +1,5 @@
 import type { GpuWork } from '../../../core/state/kept.ts';
+import type { GuestReply } from '../../jupyter/guest.ts';
 import type { AbortReason, Delta, HistoryChange } from '../../log/entries.ts';
 import type { ResumeAnswer, SuspendAnswer } from '../../wire/messages.ts';
 import type { Violation } from '../gpu/kernel-devices.ts';
@@ -55,8 +56,8 @@ export interface CommandResult {
   readonly needsForce?: string;
   readonly change: HistoryChange;
   readonly delta?: Delta;
-  /** After an undo: the execution count that the variables returned to; see `GuestReply`. */
-  readonly undoneTo?: number;
+  /** What an undo or a `%restore` has taken back, for `nbos exec`. */
+  readonly forGuest?: Omit<GuestReply, 'restarts'>;
 }
 
 /**

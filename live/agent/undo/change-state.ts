@@ -90,7 +90,9 @@ export async function changeState(
     text: undoneText(log, target, { ...plan, losses }, isFinal(parts, target)),
     change: { is: 'undo', replacesProcesses: plan.replacesProcesses },
     delta: plan.delta,
-    ...(target.selection === undefined && { undoneTo: lastCellIn(target) }),
+    forGuest: target.selection
+      ? { restored: { takenBack: target.selection.takenBack } }
+      : { undoneTo: lastCellIn(target) },
   };
 }
 

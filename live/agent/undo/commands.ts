@@ -139,5 +139,6 @@ async function restore(
 }
 
 function lentTarget({ when, units, condition }: LentState): Target {
-  return { when, count: 0, units: new Map(units.map((unit) => [unit.id, unit])), condition };
+  const byId = new Map(units.map((unit) => [unit.id, unit]));
+  return { when, count: 0, isLent: true, units: byId, condition };
 }

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { NbosError } from '../../../core/errors.ts';
 import { isVariable } from '../../log/delta.ts';
 import type { Unit } from '../../log/entries.ts';
+import { CHANGED_NAMES } from '../../log/history.ts';
 import type { Condition } from '../../log/history-format.ts';
 import type { KernelLog } from '../../log/kernel-log.ts';
 import { NO_PINS, pinFieldsOf, pinsOf } from '../../log/pins.ts';
@@ -82,14 +83,35 @@ export function mixedTarget(
   }
   const arrivals = new Set(arriving.flatMap((unit) => unit.names));
   const companions = [...arrivals].filter((name) => !names.includes(name));
+  const takenBack = cellTakenBack(log, source, arrivals);
   const stateBytes = Math.max(0, log.stateBytes + bytesOf(units) - bytesOf(log.units));
   return {
     ...currentTarget(log),
     when: source.when,
     units,
     condition: { ...mixedCondition(log.condition, source.condition, arrivals), stateBytes },
-    selection: { names, companions, detached, needsGpu },
+    selection: { names, companions, detached, needsGpu, takenBack },
   };
+}
+
+/**
+ * The only cell that has changed the restored variables since the source state, if it has changed
+ * no other variable of that state. The history lists only the first few changes of a cell.
+ */
+function cellTakenBack(log: KernelLog, source: Target, restored: Set<string>): number | undefined {
+  if (source.isLent || source.isBeforeRestart) return undefined;
+  const { states, head } = log.history;
+  const labels = states.map(({ label }) => label).filter(({ last }) => last >= 0);
+  const writers = [...labels, head].filter(
+    ({ count, changed }) =>
+      count > source.count &&
+      (changed.length === CHANGED_NAMES || changed.some((name) => restored.has(name))),
+  );
+  const [cell] = writers;
+  if (cell === undefined || cell.changed.length === CHANGED_NAMES) return undefined;
+  const existed = new Set([...source.units.values()].flatMap((unit) => unit.names));
+  const isWhole = cell.changed.every((name) => restored.has(name) || !existed.has(name));
+  return isWhole && writers.every(({ count }) => count === cell.count) ? cell.count : undefined;
 }
 
 /** The unit itself if the part has all its names, or else a remainder that wraps the unit. */

@@ -15,6 +15,8 @@ export interface Target {
   readonly isBeforeRestart?: boolean;
   readonly units: ReadonlyMap<string, Unit>;
   readonly condition: Condition;
+  /** Whether the state is another notebook's, so that `count` means nothing here. */
+  readonly isLent?: boolean;
   /** Set if only some variables come from the other state, as with `%restore`. */
   readonly selection?: Selection;
 }
@@ -28,6 +30,8 @@ export interface Selection {
   readonly detached: readonly string[];
   /** Whether any of them has values on a GPU, in either state. */
   readonly needsGpu: boolean;
+  /** The execution count of the cell that is taken back as a whole, if there is one. */
+  readonly takenBack?: number | undefined;
 }
 
 const LISTS = '%states lists the states that are kept.';

@@ -2,6 +2,7 @@ import { hasTooManyValues, MAX_VALUES, parseObject, readField } from '../../jupy
 import { textOf } from '../../jupyter/headers.ts';
 import type { JupyterMessage } from '../../jupyter/message.ts';
 import { type NoteKind, streamNote } from '../../jupyter/notes.ts';
+import { flagsOf } from '../../log/cell-sender.ts';
 import { type SubmitEntry, usualNeed } from '../../log/entries.ts';
 import { CELL_ID_CHARS } from '../../log/history.ts';
 import { MAY_BE_COMMAND } from '../../log/history-command.ts';
@@ -156,7 +157,8 @@ export class Intake {
     if (background && !allowance.takesTurns) all.push(NEEDS_FAIR_SHARE);
     const missed = missedNotes(kernel, cell);
     const isOwners = cell.link?.client.user.id === kernel.meta.userId;
-    const isRead = isOwners && isCounted(cell.submit) && isInteractive(cell.submit);
+    const isShown = isInteractive(cell.submit) || flagsOf(cell.submit).isFromMenu === true;
+    const isRead = isOwners && isCounted(cell.submit) && isShown;
     const intervened = isRead ? this.#options.interventions.takeNotes(kernel) : [];
     if (all.length + missed.length + intervened.length === 0) return;
     delivery.status(kernel, 'busy', headerOf(cell), cell.cell);

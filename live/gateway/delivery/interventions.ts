@@ -115,11 +115,17 @@ export class Interventions {
     return this.#all.at(-1)?.at ?? 0;
   }
 
-  /** The interventions that `user` may see, oldest first. */
+  /**
+   * The interventions that `user` may see, oldest first. Once the owner has worked on, they omit
+   * the kept state, because going back to it would discard that work.
+   */
   seenBy(user: User): Intervention[] {
     return this.#all
       .filter((each) => user.admin || each.user === user.id)
-      .map(({ isUntold: _, ...intervention }) => intervention);
+      .map(({ isUntold, kept, ...intervention }) => ({
+        ...intervention,
+        ...(isUntold && { kept }),
+      }));
   }
 
   latestOnJob(job: string): Intervention | undefined {

@@ -11,6 +11,7 @@ import {
   eventLine,
   hashedText,
   JOURNAL_VERSION,
+  type JournalEffects,
   type JournalHost,
   type JournalKernel,
   type JournalLine,
@@ -210,9 +211,9 @@ export class Journal {
     this.#line(line);
   }
 
-  #hashLine(): void {
+  #hashLine(end: Pick<JournalEffects, 'stoppedAt'> = {}): void {
     const hash = this.#hash.copy().digest('hex');
-    this.#line({ t: 'effects', events: this.#events, hash });
+    this.#line({ t: 'effects', events: this.#events, hash, ...end });
   }
 
   #line(line: JournalLine): void {
@@ -276,8 +277,9 @@ export class Journal {
     }
   }
 
-  async close(): Promise<void> {
-    this.#hashLine();
+  /** `stoppedAt` lets readers tell the idle time after the last event from an outage. */
+  async close(stoppedAt = this.#options.core.state.now): Promise<void> {
+    this.#hashLine({ stoppedAt });
     await this.flush();
     this.#isClosed = true;
     await this.#close();

@@ -1,5 +1,5 @@
 // time-limit: 600 s
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { suite } from 'uvu';
@@ -203,6 +203,22 @@ check("a bare %undo refuses another client's cell, and names a command that work
   assert.is(await run('print(len(rows), labels)'), "100 {'cat': 1}");
   // A page that was reloaded is the same client.
   assert.match(await cellsOf(await system.client(id))('%undo'), /as they were/);
+});
+
+check('%restore through nbos exec removes the appended cell that it takes back', async () => {
+  const { run, exec } = await open('prices.ipynb');
+  const divisions = () =>
+    readFileSync(join(workspace, 'prices.ipynb'), 'utf8').split('/ 100').length - 1;
+  await exec('--append', 'price = 6000');
+  await exec('--append', 'price = price / 100; raise ValueError');
+  await run('hers = 42');
+  assert.match(await exec('%restore price from 1'), /removed 1 appended cell/);
+  assert.is(divisions(), 0);
+  await exec('%undo');
+  assert.is(divisions(), 1);
+  await exec('--append', 'price += 1');
+  assert.match(await exec('%restore price from 1'), /no cell of .* does what this %restore did/);
+  assert.is(divisions(), 1);
 });
 
 /** Like a molecule of RDKit, it leaves its properties out of its pickle. */

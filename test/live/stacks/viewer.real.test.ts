@@ -108,6 +108,10 @@ testWithPart(
           await page.locator('.cell .number').allInnerTexts(),
           own.map(({ cell_index: cell }) => `cell ${cell}`).reverse(),
         );
+        // At the end of the run, the notebook is closed.
+        await page.getByRole('button', { name: 'Go to end' }).click();
+        await page.locator('.notebook .state.closed').waitFor();
+        assert.is(await page.locator('.cell').count(), own.length);
 
         const stranger = await browser.newPage();
         assert.is((await stranger.goto(link))!.status(), 403);
