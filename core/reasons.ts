@@ -10,7 +10,7 @@ export const REASONS = {
   'cold-start': 'a container had to be started',
   migrated: 'none of its hosts had GPUs free, so a replica moved to one that had',
   'waited-for-own-card': "a neighbour's cell ran on the GPUs that its process is bound to",
-  'waited-for-gpus': 'no host had enough GPUs or GPU memory free',
+  'waited-for-gpus': 'no host in service had enough GPUs or GPU memory free',
   'waited-for-cores': 'hosts had enough GPUs free, but too few cores',
   'waited-for-ram': 'hosts had enough GPUs and cores free, but too little RAM',
   'waited-for-quota': "its user's other cells had all the GPUs that the user may hold at once",

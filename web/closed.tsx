@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks';
 import type { ClosedNotebook } from '../live/api/admin-types.ts';
+import { dayOf } from '../live/log/entries.ts';
 import { ask } from './ask.ts';
 import { usePolled } from './polled.ts';
 
@@ -22,7 +23,7 @@ export function ClosedNotebooks() {
           <button type="button" onClick={() => remove(each)}>
             Delete variables
           </button>
-          <small>Kept until {new Date(each.until).toLocaleDateString()}.</small>
+          <small>Kept until {dayOf(Date.parse(each.until))}.</small>
         </article>
       ))}
       {trouble && <p role="alert">{trouble}</p>}

@@ -21,6 +21,8 @@ const KIND_OF: Readonly<Record<HappeningKind, Kind>> = {
   'host-up': 'hosts',
   'host-down': 'hosts',
   'host-suspect': 'hosts',
+  'host-drained': 'hosts',
+  'host-enabled': 'hosts',
   opened: 'notebooks',
   closing: 'notebooks',
   closed: 'notebooks',
@@ -153,6 +155,10 @@ function textOf({
       return detail === 'lost' ? 'went down' : 'left';
     case 'host-suspect':
       return 'missed heartbeats, and gets no new work until it responds';
+    case 'host-drained':
+      return 'is being drained, and gets no new work';
+    case 'host-enabled':
+      return 'was enabled';
     case 'opened':
       return 'was opened';
     case 'closing':

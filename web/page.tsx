@@ -140,6 +140,9 @@ export function Page() {
                 open={
                   new Set([
                     ...notebooks.map(({ id }) => id),
+                    ...(now?.happenings ?? []).flatMap(({ path, notebook }) =>
+                      path === undefined ? [] : notebook,
+                    ),
                     ...jobs.map(({ kernel }) => kernel).filter(Boolean),
                   ])
                 }

@@ -306,7 +306,7 @@ export function faultsOf(hosts: readonly HostRow[], notebooks: readonly Notebook
     faults.push({
       what: 'No host is in service, so no cell can start.',
       advice:
-        'An administrator can add a host with "nbos invite" and "nbos agent", or undo a drain with "nbos hosts enable".',
+        'An administrator can add a host with "nbos invite" and "nbos agent", or enable a drained one on the page “Hosts”.',
     });
   for (const { id, state, gpus, note } of hosts)
     if (state === 'failing') faults.push({ what: `Kernels do not start on ${id}:`, advice: note });

@@ -39,7 +39,7 @@ export const STEP_WORDS: Readonly<Record<DelayStep | RunStep, readonly [Part, st
   state_read: ['prepare', 'loading variables'],
   election: ['prepare', 'electing the executor'],
   device_load: ['prepare', 'preparing the GPU'],
-  lost: ['wait', 'lost to a host failure'],
+  lost: ['wait', 'a run that had to be repeated'],
   run: ['run', 'your code'],
   suspended: ['wait', 'suspended'],
   device_unload: ['finish', 'releasing the GPU'],

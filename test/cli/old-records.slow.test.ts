@@ -123,7 +123,7 @@ for (const release of RELEASES) {
       const { source, text } = await explainsAsRecorded(run);
       assert.is(source, 'record');
       assert.match(text, /^From the record alone, because its trace cannot be read/m);
-      assert.match(text, 'waits for 2 GPUs: no host had enough GPUs or GPU memory free');
+      assert.match(text, 'waits for 2 GPUs: no host in service had enough GPUs or GPU memory free');
       assert.is(text.match(/host \d: running cells hold 2 GPUs of 2/g)!.length, 4);
       assert.match(await showsAsRecorded(run, false), 'its trace cannot be read');
       rmSync(join(run, 'events.csv'));

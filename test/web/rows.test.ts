@@ -230,7 +230,7 @@ test('the way of a cell is told in a sentence, with what its user waited for', (
   assert.is(delayOf(cell({ steps })), 12_005);
   assert.is(
     wayText(cell({ steps })),
-    'It started on h1 after 12 s: no host had enough GPUs or GPU memory free.',
+    'It started on h1 after 12 s: no host in service had enough GPUs or GPU memory free.',
   );
   assert.is(wayText(cell({ steps: steps.slice(2) })), 'It started on h1 at once.');
   assert.match(
@@ -266,7 +266,7 @@ test('activity names only notebooks that the user may see', () => {
     linesOf([{ ...about, ...more }]).map(({ name, text }) => `${name} ${text}`);
   assert.equal(said({ ...A, kind: 'start' }), ['a.ipynb started a cell on h1 with 1 GPU']);
   assert.equal(said({ ...A, kind: 'wait', detail: 'waited-for-gpus' }), [
-    'a.ipynb had to wait: no host had enough GPUs or GPU memory free',
+    'a.ipynb had to wait: no host in service had enough GPUs or GPU memory free',
   ]);
   assert.equal(said({ kind: 'start', notebook: '#7' }), []);
   const lost = { ...about, kind: 'host-down', notebook: '', detail: 'lost' } as const;

@@ -75,7 +75,7 @@ function Row({ host, status }: RowProps) {
       <td class="host-state">
         <span class={state === 'down' || state === 'failing' ? 'bad' : ''}>{state}</span>
         {isDrained && state !== 'down' && <small>{stopText(status, id)}</small>}
-        {state !== 'drained' && <small>{note}</small>}
+        {(!isDrained || state === 'down') && <small>{note}</small>}
         {startCommand !== undefined && (
           <p class="command">
             If its machine is on, run this there:

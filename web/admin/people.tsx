@@ -96,7 +96,10 @@ function accessText(token: TokenRecord): string {
 
 function UsedOf({ used, most }: Used) {
   const text = (value: number): string =>
-    value.toLocaleString('en-US', { maximumFractionDigits: 2 });
+    value.toLocaleString(
+      'en-US',
+      value < 0.1 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: 2 },
+    );
   return (
     <>
       {text(used)}

@@ -138,10 +138,15 @@ export function openRowOf(
   return { ...row, state, steps, status: state.is === 'running' ? 'running' : 'waiting' };
 }
 
+/** The scheduler counts an aborted cell's run as lost time before a start. It was no wait. */
+export function isLastRunLost({ status }: CellRow): boolean {
+  return status === 'aborted';
+}
+
 function stepsIn(row: CellRow): CellView['steps'] {
   return STEPS.flatMap((step, index) => {
     const ms = row.steps[index]!;
-    return ms > 0 ? [{ step, ms }] : [];
+    return ms > 0 ? [{ step: step === 'lost' && isLastRunLost(row) ? 'run' : step, ms }] : [];
   });
 }
 

@@ -30,5 +30,5 @@ export function withEarlierCells(
       .map((row) => viewInStretch(row, stretch, notebook))
       .filter((cell) => !shown.has(keyOf(cell)));
   });
-  return [...cells, ...earlier.sort((a, b) => b.submittedAt - a.submittedAt || b.cell - a.cell)];
+  return [...cells, ...earlier].sort((a, b) => b.submittedAt - a.submittedAt || b.cell - a.cell);
 }

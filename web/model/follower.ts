@@ -217,10 +217,13 @@ export class Follower {
     const isOpen = view.notebooks.some(({ id }) => id === chosen);
     const stretches = isOpen ? [...this.#stretches.values()] : this.#shown(this.#live!).stretches;
     const cells = withEarlierCells(view.cells, chosen, stretches, view.at);
-    if (isOpen || cells.length === 0) return { cells };
-    const sessions = stretches.flatMap((stretch) => stretch.sessions);
-    const { path = '', user = '' } = sessions.findLast(({ id }) => id === chosen) ?? {};
-    return { cells, closed: { id: chosen, path, user } };
+    if (isOpen) return { cells };
+    const known = stretches
+      .flatMap(({ sessions, epochMs }) =>
+        sessions.filter((each) => epochMs + each.openedAt <= view.at),
+      )
+      .findLast(({ id, isKnown }) => isKnown && id === chosen);
+    return { cells, closed: known && { id: chosen, path: known.path, user: known.user } };
   }
 
   /** Continues a view's activity into the earlier journal files, as those from before a restart. */

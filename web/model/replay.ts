@@ -250,8 +250,9 @@ export class Replay {
         this.#notify({ ...none, kind: 'closed', session });
     } else if (event.kind === 'host-suspected' && event.on)
       this.#notify({ ...none, kind: 'host-suspect', host: event.host });
-    // The scheduler notes a parking when it asks for one. A gateway records when its host has done
-    // it.
+    else if (event.kind === 'drain-requested')
+      this.#notify({ ...none, kind: event.on ? 'host-drained' : 'host-enabled', host: event.host });
+    // The scheduler notes a parking when it asks for one, and a gateway when its host has done it.
     if (!this.#hasOutcomes)
       for (const change of this.#parkings.after(event, effects))
         this.#notify({ ...none, ...change });

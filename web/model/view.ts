@@ -162,6 +162,8 @@ export type HappeningKind =
   | 'host-down'
   /** the gateway has not heard from a host for a short time, but does not yet count it as lost */
   | 'host-suspect'
+  | 'host-drained'
+  | 'host-enabled'
   | 'opened'
   /** a notebook was shut down, and its process still saves the variables */
   | 'closing'

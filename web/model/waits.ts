@@ -1,5 +1,5 @@
 import { STEP } from '../../core/state/execution.ts';
-import type { CellRow } from './cell-rows.ts';
+import { type CellRow, isLastRunLost } from './cell-rows.ts';
 import type { Wait } from './chart.ts';
 import { viewInStretch } from './earlier-cells.ts';
 import { ClusterDelays, type Resumption, type Stretch, startOf } from './lines.ts';
@@ -32,12 +32,18 @@ export function longestWaits(all: readonly Stretch[], fromMs: number, untilMs: n
     const known = new Set(sessions.filter(({ isKnown }) => isKnown).map(({ session }) => session));
     // The active cells of an earlier stretch appear again in a later one.
     const active = stretch === stretches.at(-1) ? (stretch.active ?? []) : [];
-    for (const row of [...cells, ...active]) {
+    // A cancelled cell can end before the cell behind which it was queued.
+    const rows = [...cells, ...active].sort(
+      (a, b) => a.submittedAt - b.submittedAt || a.cell - b.cell,
+    );
+    for (const row of rows) {
       const key = `${epochMs} ${row.session}`;
       const end = row.endedAt === -1 ? Number.POSITIVE_INFINITY : row.endedAt;
       const firstAt = Math.max(row.submittedAt, endedAt.get(key) ?? 0);
-      endedAt.set(key, end);
-      const delayMs = delays.of(key, row, end);
+      const freeAt = Math.max(firstAt, end);
+      endedAt.set(key, freeAt);
+      const ranMs = isLastRunLost(row) ? row.steps[STEP.lost]! : 0;
+      const delayMs = Math.max(0, delays.of(key, row, freeAt) - ranMs);
       const waitedMs = delayMs + row.steps[STEP.suspended]!;
       const isInRange = epochMs + firstAt <= untilMs && epochMs + end >= fromMs;
       if (waitedMs >= MIN_WAIT_MS && isInRange && known.has(row.session))

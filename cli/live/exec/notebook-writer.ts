@@ -301,7 +301,7 @@ export class NotebookWriter {
     const names = unmadeNames(entry.code, earlier.map(sourceOf));
     if (names.length > 0)
       this.#note(
-        `no earlier cell of ${name} makes ${names.join(', ')}, so the notebook will not rerun. Add the missing code above this cell, or run %undo and append that code first.`,
+        `no earlier cell of ${name} makes ${names.join(', ')}, so the saved file will not rerun. If somebody has the notebook open, her next save may add that cell. Otherwise run %undo, and append the missing code first.`,
       );
   }
 }

@@ -3,7 +3,7 @@ import { noteContent } from '../../jupyter/notes.ts';
 import type { Cell } from '../kernels/cell.ts';
 import type { LiveKernel } from '../kernels/kernel.ts';
 
-const NOT_KEPT = "this cell's earlier output was not kept when the server restarted.";
+const NOT_KEPT = "the server no longer has this cell's earlier output, because it has restarted.";
 
 /** Whether the cell has run under an earlier gateway, and no host has sent its outputs again. */
 export function lacksBufferedOutputs({ isInherited, attempt, inputShown, state }: Cell): boolean {

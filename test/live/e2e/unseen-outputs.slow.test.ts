@@ -74,7 +74,7 @@ withSite(
     assert.match(trained, 'ACCURACY 0.93');
     assert.not.match(trained, 'NotebookOS');
     const [ofScript] = await cellsOf(system, id);
-    assert.match(await textOf(system, id, ofScript!.msgId), 'not kept when the server restarted');
+    assert.match(await textOf(system, id, ofScript!.msgId), 'no longer has this cell');
 
     await ask({ saved: 3 });
     await system.until(
