@@ -9,6 +9,7 @@ import type { Progress } from './progress.ts';
 const EVERY_MS = 1_000;
 /** How long progress reports may fail, as during a gateway restart, before the replay stops. */
 const AWAY_MS = 60_000;
+const OUTCOME_TRIES = 3;
 
 export interface ReporterOptions {
   client: AdminClient;
@@ -58,13 +59,21 @@ export class Reporter {
   }
 
   /**
-   * Stops the periodic reports and sends the replay's outcome. A failure to send is ignored,
-   * because the gateway detects by itself that the replay process has ended.
+   * Stops the periodic reports and sends the replay's outcome, without which the gateway shows the
+   * workload as failed. It tries several times, because the gateway may have closed an idle
+   * connection while this process was busy writing the reports.
    */
   async end(outcome: PlayerReport['outcome']): Promise<void> {
     this.#end.abort();
     await this.#running;
-    await this.#report({ outcome }).catch(() => undefined);
+    for (let tries = 0; tries < OUTCOME_TRIES; tries++) {
+      const error = await this.#report({ outcome }).then(
+        () => undefined,
+        (error: NbosError) => error,
+      );
+      if (error?.code !== 'gateway-unreachable') return;
+      await sleep(EVERY_MS);
+    }
   }
 
   async #repeat(): Promise<void> {
